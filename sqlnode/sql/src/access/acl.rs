@@ -52,14 +52,11 @@ impl AclEditor<'_> {
 
     pub(crate) fn grant(&self, acl: &mut Acl, item: AclItem) -> Result<()> {
         let options = item.privileges.grantable();
-        if !options.is_empty() && item.grantee == AclItem::PUBLIC {
-            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "grant options can only be granted to roles"));
-        }
         if !options.is_empty() && item.grantor != self.owner {
             // A cycle of grant options would survive the revocation of the one that it began with.
             let mut without = acl.clone();
             self.revoke_all(&mut without, &item.grantee)?;
-            if self.grantable_by(&without, &item.grantor, options) != self.grantable_by(acl, &item.grantor, options) {
+            if self.grantable_by(&without, &item.grantor, options) != options {
                 let message = "grant options cannot be granted back to your own grantor";
                 return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
             }

@@ -147,20 +147,23 @@ impl Binder<'_> {
         clause: Clause,
     ) -> Result<Vec<(Option<String>, Expr)>> {
         let authority = Authority::of(self.catalog, self.session, &used.role);
+        let policies = self.catalog.access.objects.get(&used.table.id).into_iter().flat_map(|entry| &entry.policies);
+        let applying: Vec<_> = policies
+            .filter(|(_, policy)| policy.command.is_none_or(|own| own == command) && authority.is_named_by(policy))
+            .filter_map(|(name, policy)| Some((name, policy, clause.of(policy)?)))
+            .collect();
+        if !applying.iter().any(|(_, policy, _)| policy.is_permissive) {
+            return Ok(vec![(None, Expr::boolean(false))]);
+        }
         let (mut permissive, mut restrictive) = (Vec::new(), Vec::new());
-        for (name, policy) in
-            self.catalog.access.objects.get(&used.table.id).into_iter().flat_map(|entry| &entry.policies)
-        {
-            let applies = policy.command.is_none_or(|own| own == command) && authority.is_named_by(policy);
-            let Some(condition) = clause.of(policy).filter(|_| applies) else { continue };
+        for (name, policy, condition) in applying {
             let condition = self.bind_policy_condition(used, condition)?;
             match policy.is_permissive {
                 true => permissive.push(condition),
                 false => restrictive.push((Some(name.clone()), condition)),
             }
         }
-        let any =
-            if permissive.len() > 1 { Expr::Or(permissive) } else { permissive.pop().unwrap_or(Expr::boolean(false)) };
+        let any = if permissive.len() > 1 { Expr::Or(permissive) } else { permissive.remove(0) };
         Ok([(None, any)].into_iter().chain(restrictive).collect())
     }
 

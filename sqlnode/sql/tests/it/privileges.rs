@@ -156,7 +156,7 @@ fn a_schema_job_has_the_privileges_of_the_role_that_started_it() {
     );
     let (ann, node) = (session("ann"), SessionInfo::new("root", "rockpool"));
     set_schema_change_mode(&ann, SchemaChangeMode::Online { rows_min: 0 });
-    db.run(&ann, "ALTER TABLE own ALTER a TYPE text USING peek()").unwrap();
+    db.run(&ann, "ALTER TABLE own ADD CHECK (peek() <> a::text)").unwrap();
     let mut runner = take_started_job(&ann).unwrap();
     let outcome = (0..100).find_map(|_| match runner.step(&mut db.store, &node, &db.caches) {
         JobStep::Ended(outcome) => Some(outcome),

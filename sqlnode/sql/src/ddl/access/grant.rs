@@ -32,6 +32,9 @@ pub(super) fn resolve_privilege(name: Option<&Ident>, valid: Privileges, noun: &
 }
 
 pub(super) fn edit_acl(editor: &AclEditor<'_>, acl: &mut Acl, grant: &Grant, mut item: AclItem) -> Result<()> {
+    if grant.option && !grant.is_revoke && item.grantee == AclItem::PUBLIC {
+        return Err(invalid_grant_error("grant options can only be granted to roles"));
+    }
     item.privileges = match (grant.is_revoke, grant.option) {
         (false, false) => item.privileges,
         (true, true) => item.privileges.options(),
@@ -143,7 +146,7 @@ impl<'a> Ddl<'a> {
         wanted: Privileges,
     ) -> Result<(&'a str, Privileges)> {
         let (authority, access) = (self.authority(), &self.catalog.access);
-        if authority.owns(object) {
+        if authority.is_superuser {
             return Ok((object.owner, wanted));
         }
         let mut acl = object.acl(access).into_owned();
@@ -151,8 +154,11 @@ impl<'a> Ddl<'a> {
         if object.is_internal() || (authority.granted(object) | granted_to(&acl, &authority.roles)).is_empty() {
             return Err(denied_error(format!("permission denied for {} {}", object.noun, object.name)));
         }
-        let candidates =
-            authority.roles.iter().map(|role| (*role, granted_to(&acl, &BTreeSet::from([*role])).grantable() & wanted));
+        let options_of = |role: &str| match role == object.owner {
+            true => wanted,
+            false => granted_to(&acl, &BTreeSet::from([role])).grantable() & wanted,
+        };
+        let candidates = authority.roles.iter().map(|role| (*role, options_of(role)));
         let best = candidates.min_by_key(|(role, options)| (Reverse(options.names().count()), *role != authority.role));
         Ok(best.unwrap_or((authority.role, Privileges::NONE)))
     }
