@@ -294,7 +294,9 @@ impl Connection<'_> {
             &DatabaseStore::read_only(self.store.as_deref().unwrap(), self.database),
         );
         let fresh = || prepare(run.statement, store, self.session.info(), &self.shared.caches, &[]);
-        let prepared = run.prepared.cloned().map_or_else(fresh, Ok)?;
+        let prepared = run.prepared.map_or_else(fresh, |it| {
+            rockpool_sql::replan_if_stale(it, store, self.session.info(), &self.shared.caches)
+        })?;
         let (params, destination) = (run.params.to_vec(), run.rows);
         let (tag, rows) = self.execute(&prepared, &params)?;
         let mut result = StatementResult::done(Ok(tag));

@@ -206,7 +206,10 @@ impl Binder<'_> {
             let message = format!("function {} with VARIADIC does not exist", call.name);
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(pos.get()));
         };
-        let element = match (array.ty().element(), signature.arguments.last().and_then(|name| Type::by_name(name))) {
+        let element = match (
+            array.ty().without_domain().element(),
+            signature.arguments.last().and_then(|name| Type::by_name(name)),
+        ) {
             (Some(element), _) => element.clone(),
             (None, Some(declared)) if array.ty() == Type::Unknown => declared,
             (None, _) => {

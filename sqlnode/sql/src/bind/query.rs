@@ -250,7 +250,8 @@ impl Binder<'_> {
                 _ => return Err(SqlError::unsupported(format!("{name} BY NAME"))),
             };
             // An untyped literal in the right operand takes the type of the left operand's column.
-            let right = self.bind_set_operand(right, expected.unwrap_or(&types))?;
+            let literal_types: Vec<Type> = types.iter().map(|ty| ty.without_domain().clone()).collect();
+            let right = self.bind_set_operand(right, expected.unwrap_or(&literal_types))?;
             if types.len() != right.columns.len() {
                 let message = format!("each {name} query must have the same number of columns");
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));

@@ -281,8 +281,8 @@ impl<'a> ForeignChecks<'a> {
                             },
                             _ => Value::Null,
                         };
-                        super::check_domains(
-                            &changed[column],
+                        fit_to_column(
+                            &mut changed[column],
                             &child.columns[column].ty,
                             &Context::new(&*store, runtime),
                         )?;
@@ -486,4 +486,12 @@ fn visit_referencing_rows(
         }
     }
     Ok(())
+}
+
+/// Converts the value that an action assigns, since the referenced column may be wider, and checks its domain.
+fn fit_to_column(value: &mut Value, ty: &Type, ctx: &Context<'_>) -> Result<()> {
+    if let base @ (Type::Int2 | Type::Int4 | Type::Int8 | Type::Varchar(Some(_))) = ty.without_domain() {
+        *value = rockpool_types::cast(value, base, base, rockpool_types::CastContext::Assignment, &ctx.eval)?;
+    }
+    super::check_domains(value, ty, ctx)
 }

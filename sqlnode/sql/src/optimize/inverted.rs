@@ -48,6 +48,10 @@ impl Finder<'_> {
     }
 
     fn test(&self, column: &Expr, operator: &'static str, value: &Expr) -> Option<InvertedTest> {
+        let column = match column {
+            Expr::Cast { expr, to, .. } if expr.ty().without_domain() == to => expr.as_ref(),
+            other => other,
+        };
         let Expr::Column { id, .. } = column else { return None };
         let (_, place) = self.scan.columns.iter().find(|(own, _)| own == id)?;
         if value.is_volatile()

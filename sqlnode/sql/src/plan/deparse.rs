@@ -126,7 +126,7 @@ impl Deparser<'_> {
             Expr::Array(list, _) => format!("ARRAY[{}]", self.render_list(list)),
             Expr::Subscript { array, indexes, .. } => {
                 let array = match array.as_ref() {
-                    Expr::Column { .. } => self.render_expr(array, ParentKind::Nothing),
+                    Expr::Column { .. } | Expr::Intrinsic { .. } => self.render_expr(array, ParentKind::Nothing),
                     other => format!("({})", self.render_expr(other, ParentKind::Nothing)),
                 };
                 let mut text = array;
@@ -257,6 +257,9 @@ impl Deparser<'_> {
             _ if *to == Type::Record => self.render_expr(expr, ParentKind::Cast),
             Expr::Record(_, None) if to.fields().is_some() => {
                 format!("{}::{}", self.render_expr(expr, ParentKind::Cast), self.type_name(to))
+            }
+            Expr::Constant(Value::Null, _) if to.has_domain() && !to.is_domain() => {
+                self.render_constant(&Value::Null, to)
             }
             // A constant cast to its own base type prints as a typed literal.
             Expr::Constant(value, ty) if ty.same_base(to) && !value.is_null() => {

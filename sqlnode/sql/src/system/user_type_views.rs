@@ -37,6 +37,13 @@ fn domains(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |(entry, domain): (&UserType, &Domain)| {
         let mut row = name_columns(entry, context);
         row.extend(type_columns(&domain.base).chain([default_text(domain, context)]));
+        if domain.base.element().is_some() {
+            // This view alone gives an array's type in place of `ARRAY`.
+            row[3] = domain
+                .base
+                .user_defined()
+                .map_or_else(|| text(domain.base.base().to_string()), |_| text("USER-DEFINED"));
+        }
         row.extend(type_name_columns(&domain.base, context).into_iter().chain(nulls(4)).chain([text("1")]));
         row
     };
