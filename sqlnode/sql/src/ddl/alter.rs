@@ -387,8 +387,10 @@ impl Ddl<'_> {
                 return table.column_or_error(&case_fold_ident(name)).map(|_| ()).map_err(|error| error.at(place));
             }
         };
-        if table.primary_index().columns.contains(&at) {
-            return Err(SqlError::unsupported("dropping a column of the primary key"));
+        let primary = table.primary_index();
+        let drops_key = primary.columns.contains(&at) || primary.included.contains(&at);
+        if drops_key {
+            self.check_index_not_referenced(table, 0, cascade)?;
         }
         let depends = self.catalog.referencing_foreign_keys(table.id).any(|(_, key)| key.parent_columns.contains(&at));
         if depends {
@@ -421,7 +423,7 @@ impl Ddl<'_> {
                 gone.insert(check.id);
             }
         }
-        for index in table.indexes.clone() {
+        for index in table.indexes.iter().skip(1) {
             let condition =
                 index.predicate.as_ref().is_some_and(|condition| condition.referenced_columns().contains(&at));
             let in_key = index.columns.iter().any(|column| *column == at || expressions.contains(column));
@@ -449,7 +451,8 @@ impl Ddl<'_> {
         column.identity = None;
         column.generated = None;
         drop_unused_expressions(table);
-        Ok(())
+        // Dropping a generated column above may already have taken the key.
+        if drops_key && table.has_primary_key() { self.drop_primary_key(table) } else { Ok(()) }
     }
 }
 
