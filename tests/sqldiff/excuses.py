@@ -18,10 +18,15 @@ def runs_any_full_join(_: Statement, expected: Answer, actual: Answer) -> bool:
     return expected.status == "0A000" and expected.error.startswith("FULL JOIN") and not actual.error
 
 
+def refuses_arrays(statement: Statement, _: Answer, actual: Answer) -> bool:
+    return statement.feature == "ordered_set_aggregates" and actual.status == "0A000" and "of arrays" in actual.error
+
+
 # An excused statement must leave both servers in the same state, since its case goes on.
 EXCUSES: dict[str, Callable[[Statement, Answer, Answer], bool]] = {
     "If several rows violate different constraints": violates_several,
     "`FULL JOIN` takes any condition": runs_any_full_join,
+    "`mode` and `percentile_disc` of arrays": refuses_arrays,
 }
 
 

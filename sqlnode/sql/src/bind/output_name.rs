@@ -40,7 +40,7 @@ fn implied_column_name(ast: &ast::Expr) -> Option<(String, bool)> {
             .and_then(implied_column_name)
             .filter(|(_, own)| *own)
             .or_else(|| Some(("case".to_string(), false))),
-        Ast::Exists { .. } => own("exists"),
+        Ast::Exists { negated: false, .. } => own("exists"),
         Ast::Array(_) => own("array"),
         Ast::Tuple(_) => own("row"),
         Ast::Subquery(query) => match query.body.as_ref() {

@@ -97,7 +97,8 @@ impl Dialect for RockpoolDialect {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        if starts_subquery_with_bracketed_operand(parser) {
+        // `sqlparser` takes `((SELECT 1) UNION SELECT 2)` for a nested expression.
+        if token_after_inner_query(parser, 0).is_some_and(continues_query) {
             parser.advance_token();
             let query = parser.parse_query();
             return Some(query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))));
@@ -130,6 +131,13 @@ impl Dialect for RockpoolDialect {
         let not: &[Keyword] = if parser.peek_keyword(Keyword::NOT) { &[Keyword::NOT] } else { &[] };
         if parser.parse_keywords(&[not, &[Keyword::BETWEEN, Keyword::SYMMETRIC]].concat()) {
             return Some(parse_between_symmetric(parser, expr, !not.is_empty()));
+        }
+        // `sqlparser` takes the list in `IN ((SELECT 1), 2)` for a subquery.
+        if token_after_inner_query(parser, not.len() + 1)
+            .is_some_and(|next| *next != Token::RParen && !continues_query(next))
+            && parser.parse_keywords(&[not, &[Keyword::IN]].concat())
+        {
+            return Some(parse_in_list(parser, expr, !not.is_empty()));
         }
         let plain = [not, &[Keyword::BETWEEN, Keyword::ASYMMETRIC]].concat();
         if parser.parse_keywords(&plain) {
@@ -208,28 +216,39 @@ fn parse_literal_of_named_type(parser: &mut Parser<'_>) -> Result<Expr, ParserEr
     Ok(Expr::TypedString(ast::TypedString { data_type, value: parser.parse_value()?, uses_odbc_syntax: false }))
 }
 
-/// Detects a subquery such as `((SELECT 1) UNION SELECT 2)`, which `sqlparser` takes for a nested expression.
-fn starts_subquery_with_bracketed_operand(parser: &Parser<'_>) -> bool {
+/// If `((query)` starts `ahead` tokens from here, returns the token that follows it.
+fn token_after_inner_query<'p>(parser: &'p Parser<'_>, ahead: usize) -> Option<&'p Token> {
     // The tokens have no whitespace left, so they can be indexed directly.
-    let token = |at: usize| &parser.token_at(parser.index() + at).token;
+    let token = |at: usize| &parser.token_at(parser.index() + ahead + at).token;
     let has_keyword =
         |at: usize, keywords: &[Keyword]| matches!(token(at), Token::Word(word) if keywords.contains(&word.keyword));
     let brackets = (0..).take_while(|at| *token(*at) == Token::LParen).count();
     if brackets < 2 || !has_keyword(brackets, &[Keyword::SELECT, Keyword::VALUES, Keyword::WITH]) {
-        return false;
+        return None;
     }
     let (mut at, mut depth) = (brackets, brackets);
     while depth > 1 {
         match token(at) {
             Token::LParen => depth += 1,
             Token::RParen => depth -= 1,
-            Token::EOF => return false,
+            Token::EOF => return None,
             _ => {}
         }
         at += 1;
     }
+    Some(token(at))
+}
+
+fn continues_query(token: &Token) -> bool {
     use Keyword as K;
-    has_keyword(at, &[K::UNION, K::INTERSECT, K::EXCEPT, K::ORDER, K::LIMIT, K::OFFSET])
+    let keywords = [K::UNION, K::INTERSECT, K::EXCEPT, K::ORDER, K::LIMIT, K::OFFSET, K::FETCH, K::FOR];
+    matches!(token, Token::Word(word) if keywords.contains(&word.keyword))
+}
+
+fn parse_in_list(parser: &mut Parser<'_>, expr: &Expr, negated: bool) -> Result<Expr, ParserError> {
+    parser.expect_token(&Token::LParen)?;
+    let list = parser.parse_comma_separated(Parser::parse_expr)?;
+    parser.expect_token(&Token::RParen).map(|_| Expr::InList { expr: Box::new(expr.clone()), list, negated })
 }
 
 fn parse_between_bounds(parser: &mut Parser<'_>) -> Result<(Expr, Expr), ParserError> {

@@ -455,7 +455,8 @@ impl Rewriter<'_> {
     /// Returns true if a query may start at this token, so that `TABLE name` is one.
     fn can_start_query(&self, at: usize) -> bool {
         use Keyword as K;
-        if at == self.begins {
+        // SEARCH and CYCLE are extracted, so in the output the query follows a parenthesis.
+        if at == self.begins || self.out.last().is_some_and(|token| token.token == Token::RParen) {
             return true;
         }
         let before = match &self.tokens[at - 1].token {

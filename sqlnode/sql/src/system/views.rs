@@ -208,7 +208,11 @@ fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     found.add_internal_objects(catalog);
     for (id, table) in super::partition_relations(catalog) {
         let kind = if id == table.id { 'a' } else { 'P' };
-        catalog.partitions.parent(id).into_iter().for_each(|parent| found.add(relation(id), relation(parent), kind));
+        let Some(parent) = catalog.partitions.parent(id) else { continue };
+        found.add(relation(id), relation(parent), kind);
+        if table.indexes.iter().any(|index| index.id == id && index.constraint) {
+            found.add((PG_CONSTRAINT_OID, id, 0), (PG_CONSTRAINT_OID, parent, 0), kind);
+        }
     }
     found.add_routines(catalog);
     Ok(found.0)

@@ -359,6 +359,8 @@ fn concat_operator(a: &[Value], call: &Call<'_>) -> Result<Value> {
     // `||` casts a Boolean to text, which gives `true`, whereas its output format gives `t`.
     let spell = |i: usize| match &a[i] {
         Value::Bool(value) => value.to_string(),
+        // Likewise, only the cast of an address always shows its prefix length.
+        value if call.types[i] == Type::Inet => encode_text(value, &Type::Cidr, &call.context.text()),
         value => encode_text(value, &call.types[i], &call.context.text()),
     };
     let (left, right) = (spell(0), spell(1));
