@@ -154,6 +154,10 @@ pub trait CatalogLookup {
     fn call_routine(&self, _call: &mut dyn std::any::Any, _store: Option<&dyn Store>) -> Result<()> {
         Err(SqlError::unsupported("calling a user-defined function here"))
     }
+    /// Returns whether an index, or its 1-based column, has the named property, if that applies to it.
+    fn index_property(&self, _oid: u32, _column: Option<i32>, _name: &str) -> Option<bool> {
+        None
+    }
     /// Returns a function's result type.
     fn function_result(&self, _oid: u32) -> Option<String> {
         None

@@ -156,6 +156,11 @@ impl Binder<'_> {
             Ast::Floor { expr, field: ast::CeilFloorKind::DateTimeField(ast::DateTimeField::NoDateTime) } => {
                 self.bind_plain_call("floor", &[expr], ast)
             }
+            Ast::IsNormalized { expr, form, negated } => {
+                let form = form.iter().map(|form| Expr::Constant(Value::text(form.to_string()), Type::Text));
+                let args = [self.bind_expr(expr)?].into_iter().chain(form).collect();
+                Ok(negate_if(self.resolve_scalar_function("is_normalized", args, self.expr_position(ast))?, *negated))
+            }
             Ast::Position { expr, r#in } => self.bind_plain_call("position", &[r#in, expr], ast),
             Ast::Substring { expr, substring_from, substring_for, .. } => match (substring_from, substring_for) {
                 (Some(from), Some(length)) => self.bind_plain_call("substring", &[expr, from, length], ast),

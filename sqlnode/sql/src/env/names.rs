@@ -335,6 +335,26 @@ impl CatalogLookup for NameResolver<'_> {
         Some(render_view(self.catalog, table, view, self).unwrap_or_else(|_| format!(" {};", view.query)))
     }
 
+    fn index_property(&self, oid: u32, column: Option<i32>, name: &str) -> Option<bool> {
+        let index =
+            self.catalog_with_dependency().tables().flat_map(|table| &table.indexes).find(|index| index.id == oid)?;
+        let is_btree = !index.is_inverted();
+        let Some(column) = column else {
+            return match name {
+                "clusterable" | "index_scan" | "backward_scan" => Some(is_btree),
+                other => (other == "bitmap_scan").then_some(true),
+            };
+        };
+        let at = usize::try_from(column).ok()?.checked_sub(1).filter(|at| *at < index.columns.len())?;
+        let form = index.forms.get(at).cloned().unwrap_or_default();
+        match name {
+            "asc" | "desc" => Some(is_btree && form.descending == (name == "desc")),
+            "nulls_first" | "nulls_last" => Some(is_btree && form.nulls_first == (name == "nulls_first")),
+            "orderable" | "returnable" | "search_array" | "search_nulls" => Some(is_btree),
+            other => (other == "distance_orderable").then_some(false),
+        }
+    }
+
     fn sequence_last_value(&self, oid: u32, store: Option<&dyn Store>) -> Result<Option<i64>> {
         let Some(sequence) = self.catalog_with_dependency().sequence_by_id(oid) else {
             let name = self.relation_name(oid).unwrap_or_else(|| oid.to_string());

@@ -111,6 +111,7 @@ impl Respeller {
         }
         self.remove_only(rest)
             .or_else(|| self.remove_encrypted(rest))
+            .or_else(|| self.quote_normal_form(rest))
             .or_else(|| self.remove_table_star(rest))
             .or_else(|| self.replace_operator_call(rest))
             .or_else(|| self.replace_quantified_like(rest))
@@ -208,6 +209,17 @@ impl Respeller {
             return None;
         }
         self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]);
+        Some(1)
+    }
+
+    /// Turns the keyword in `normalize(text, NFC)` into a string.
+    fn quote_normal_form(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let function = self.out.get(self.brackets.last()?.at?.checked_sub(1)?);
+        let is_last = is_word(function, "NORMALIZE")
+            && is_token(self.out.last(), &Token::Comma)
+            && is_token(rest.get(1), &Token::RParen);
+        let form = ["NFC", "NFD", "NFKC", "NFKD"].into_iter().find(|form| is_last && is_word(rest.first(), form))?;
+        self.emit(rest[0].span, [Token::SingleQuotedString(form.to_owned())]);
         Some(1)
     }
 

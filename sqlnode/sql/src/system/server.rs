@@ -17,6 +17,7 @@ use crate::session::Row;
 pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_namespace", pg_namespace),
     ("pg_type", pg_type),
+    ("pg_timezone_names", pg_timezone_names),
     ("pg_am", pg_am),
     ("pg_database", pg_database),
     ("pg_shdescription", pg_shdescription),
@@ -126,6 +127,17 @@ static TYPE_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
 
 fn pg_type(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(TYPE_ROWS.iter().cloned().chain(super::user_types::type_rows(catalog, &TYPE_ROWS, context)).collect())
+}
+
+fn pg_timezone_names(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let fields = |zone: Value| match zone {
+        Value::Record(record) => record.iter().map(|(_, value)| value.clone()).collect(),
+        _ => Row::new(),
+    };
+    rockpool_types::func::resolve_function("pg_timezone_names", &[])?
+        .rows(&[], context)?
+        .map(|zone| zone.map(fields))
+        .collect()
 }
 
 fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

@@ -170,7 +170,7 @@ const REGIONAL_ABBREVIATIONS: &str = "\
 const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// Maps a timestamp into the range that `jiff` supports, to an instant with the same time zone offsets.
-pub(super) fn to_jiff_timestamp(timestamptz: i64) -> jiff::Timestamp {
+pub(crate) fn to_jiff_timestamp(timestamptz: i64) -> jiff::Timestamp {
     let seconds = timestamptz.div_euclid(SECOND_MICROS).saturating_add(UNIX_OFFSET_SECONDS);
     let (first, last) = (jiff::Timestamp::MIN.as_second(), jiff::Timestamp::MAX.as_second());
     let cycles = if seconds > last { (seconds - last).div_euclid(GREGORIAN_CYCLE_SECONDS) + 1 } else { 0 };

@@ -46,7 +46,7 @@ pub(crate) mod size_limits;
 pub(crate) mod text;
 pub(crate) mod text_search;
 mod time_tokens;
-mod time_zone;
+pub(crate) mod time_zone;
 mod ty;
 mod value;
 mod wire;

@@ -41,7 +41,7 @@ pub fn time_zone_of_offset(seconds_east: i32) -> String {
 }
 
 /// Returns the abbreviation that the session's time zone has at an instant.
-pub(super) fn zone_abbreviation(setting: &str, timestamptz: i64) -> String {
+pub(crate) fn zone_abbreviation(setting: &str, timestamptz: i64) -> String {
     match TimeZone::get(setting).ok().or_else(|| parse_posix_dst_rules(setting)) {
         Some(zone) => zone.to_offset_info(to_jiff_timestamp(timestamptz)).abbreviation().to_owned(),
         None => match setting.strip_prefix('<').and_then(|rest| rest.split_once('>')) {

@@ -244,7 +244,7 @@ fn statement_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(Value::Timestamptz(call.context.statement_time))
 }
 
-fn clock_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
+pub(super) fn clock_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
     let now = call.context.backends().map(|backends| backends.now_us() - crate::datum::UNIX_OFFSET_MICROS);
     Ok(Value::Timestamptz(now.unwrap_or(call.context.clock_time)))
 }

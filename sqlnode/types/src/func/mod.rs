@@ -32,6 +32,7 @@ mod degrees;
 mod entry;
 mod enums;
 mod format;
+mod information;
 mod json;
 mod json_assign;
 mod json_output;
@@ -61,6 +62,7 @@ pub(crate) mod testing;
 mod text_search;
 mod time_template;
 mod to_number;
+mod unicode;
 mod zoned_time;
 
 pub use aggregate::stack_arrays;

@@ -84,6 +84,8 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             queries::VERSION_7_FUNCTIONS,
             rank::VERSION_7_FUNCTIONS,
             vectors::VERSION_7_FUNCTIONS,
+            super::information::VERSION_7_FUNCTIONS,
+            super::unicode::VERSION_7_FUNCTIONS,
         ],
     );
     for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {

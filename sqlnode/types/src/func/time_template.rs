@@ -349,7 +349,7 @@ fn timestamp_to_char(a: &[Value], _: &Call<'_>) -> Result<Value> {
     if is_finite(time) { FormatFields::from_timestamp(time, None).format(text_arg(&a[1])) } else { Ok(Value::Null) }
 }
 
-fn timestamptz_to_char(a: &[Value], call: &Call<'_>) -> Result<Value> {
+pub(super) fn timestamptz_to_char(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (time, zone) = (raw_time_arg(&a[0]), session_zone(call));
     if !is_finite(time) {
         return Ok(Value::Null);
