@@ -3,6 +3,7 @@
 mod databases;
 mod partitions;
 mod privileges;
+mod search;
 mod server;
 mod user_types;
 

@@ -61,7 +61,7 @@ impl InvertedClassInfo {
     }
 
     pub(crate) fn accepts_type(&self, ty: &Type) -> bool {
-        match ty {
+        match ty.without_domain() {
             Type::Array(element) => {
                 self.class == InvertedClass::Array && !matches!(**element, Type::Json | Type::Jsonpath)
             }

@@ -40,6 +40,8 @@ const LONG_STATEMENTS: &[&str] = &[
     "SELECT to_jsonb(array_fill(1, ARRAY[200000]) || 2) @> to_jsonb(array_fill(2, ARRAY[200000]))",
     "SELECT to_jsonb(array_fill('a'::text, ARRAY[400000])) ?| array_fill('b'::text, ARRAY[400000])",
     "SELECT to_jsonb(array_fill('a'::text, ARRAY[200000])) - array_fill('b'::text, ARRAY[200000])",
+    "SELECT '1' @? ('$' || repeat('[0,0]', 60) || '.a')::jsonpath",
+    "SELECT ts_headline(repeat('x ', 100000), 'x & y'::tsquery, 'MaxWords=100000')",
     "SELECT count(*) FROM generate_series(1, 20000000000)",
     "SELECT count(*) FROM generate_series(1.0, 1e30)",
     "SELECT count(*) FROM generate_series(timestamp '2000-01-01', '9000-01-01', '1 microsecond')",

@@ -5,6 +5,7 @@ mod definitions;
 mod dependencies;
 mod index_lookups;
 mod index_updates;
+mod inverted_indexes;
 mod limits;
 mod memory;
 mod privileges;
