@@ -22,6 +22,9 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<ResolvedFuncti
     let list = || arguments.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     match choose_overload(candidates, arguments) {
         Resolution::One(resolved) => Ok(keep_padding(resolved, arguments)),
+        Resolution::None if is_unsupported(name, arguments) => {
+            Err(SqlError::unsupported(format!("the function {name}({})", list())))
+        }
         Resolution::None => {
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", list()))
                 .with_hint(
@@ -33,6 +36,11 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<ResolvedFuncti
                 .with_hint("Could not choose a best candidate function. You might need to add explicit type casts."))
         }
     }
+}
+
+fn is_unsupported(name: &str, arguments: &[Type]) -> bool {
+    let mut names = include_str!("unsupported").lines().skip(1).flat_map(str::split_whitespace);
+    (name, arguments.len()) == ("ts_rewrite", 2) || names.any(|known| known == name)
 }
 
 /// Resolves an operator for the given operand types. `left` is `None` for a prefix operator.

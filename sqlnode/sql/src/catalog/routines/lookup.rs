@@ -37,7 +37,7 @@ impl Routines {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
+        self.by_id.is_empty() && self.triggers.is_empty()
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Arc<Routine>> {

@@ -13,5 +13,5 @@ pub(crate) use routine::{
     SupportFunction,
 };
 pub(crate) use storage::{deferred_trigger_prefix, depend_on_routines};
-pub(crate) use trigger::{Trigger, TriggerEvent, TriggerMode, TriggerTiming};
+pub(crate) use trigger::{BuiltInTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming};
 pub(crate) use types::{Polymorphism, RoutineType};

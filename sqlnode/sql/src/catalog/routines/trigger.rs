@@ -54,6 +54,22 @@ pub(crate) enum TriggerMode {
     Always,
 }
 
+/// A trigger function that is built in, numbered by its OID.
+#[derive(Clone, Copy)]
+pub(crate) enum BuiltInTrigger {
+    SuppressRedundantUpdates = 1_291,
+    TsvectorUpdate = 3_752,
+    TsvectorUpdateByColumn = 3_753,
+}
+
+impl BuiltInTrigger {
+    pub(crate) fn by_oid(oid: u32) -> Option<Self> {
+        [Self::SuppressRedundantUpdates, Self::TsvectorUpdate, Self::TsvectorUpdateByColumn]
+            .into_iter()
+            .find(|it| *it as u32 == oid)
+    }
+}
+
 impl TriggerTiming {
     pub(crate) const ALL: [TriggerTiming; 3] = [TriggerTiming::Before, TriggerTiming::After, TriggerTiming::InsteadOf];
 

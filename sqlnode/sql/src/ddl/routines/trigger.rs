@@ -161,6 +161,11 @@ impl<'a> Ddl<'a> {
     }
 
     fn trigger_function(&self, name: &ast::ObjectName) -> Result<u32> {
+        if let Ok(oid) = crate::system::procedure_oid(&format!("{name}()"))
+            && crate::catalog::BuiltInTrigger::by_oid(oid).is_some()
+        {
+            return Ok(oid);
+        }
         let function = self.require_routine(&RoutineName { name: name.clone(), parameters: Some(vec![]) }, None)?;
         if !function.result.is_trigger() {
             return Err(SqlError::new(

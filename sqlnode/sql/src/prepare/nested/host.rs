@@ -143,6 +143,12 @@ impl RoutineHost for Host<'_, '_> {
     fn fire(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
         let store =
             self.latest_store().ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?;
+        if let Some(function) = crate::catalog::BuiltInTrigger::by_oid(call.trigger.function) {
+            return self
+                .state
+                .root
+                .with_eval_context(|context| crate::routines::call_built_in_trigger(function, call, context));
+        }
         let (routine, depth) = (self.find_routine(call.trigger.function)?, &self.state.trigger_depth);
         depend_on_routines(&*store)?;
         depth.set(depth.get() + 1);
