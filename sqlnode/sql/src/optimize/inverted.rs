@@ -22,7 +22,7 @@ fn commuted(operator: &'static str) -> Option<&'static str> {
     match operator {
         "@>" => Some("<@"),
         "<@" => Some("@>"),
-        "&&" | "=" | "@@" | "@@@" => Some(operator),
+        "&&" | "=" | "@@" => Some(operator),
         _ => None,
     }
 }

@@ -107,7 +107,10 @@ impl Respeller {
     /// Replaces the phrase that `rest` starts with, if it needs that, and returns its number of tokens.
     fn replace(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         if !matches!(rest[0].token, Token::Word(_)) {
-            return self.bracket_frame_offset(rest).or_else(|| self.replace_field_star(rest));
+            return self
+                .bracket_frame_offset(rest)
+                .or_else(|| self.replace_field_star(rest))
+                .or_else(|| self.replace_triple_at(rest));
         }
         self.remove_only(rest)
             .or_else(|| self.remove_encrypted(rest))
@@ -210,6 +213,14 @@ impl Respeller {
         }
         self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]);
         Some(1)
+    }
+
+    /// Replaces `@@@`, which the tokenizer splits, with its synonym `@@`.
+    fn replace_triple_at(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_split = rest[0].token == Token::AtAt
+            && is_token(rest.get(1), &Token::AtSign)
+            && rest[0].span.end == rest[1].span.start;
+        is_split.then(|| self.copy(&rest[0]) + 1)
     }
 
     /// Turns the keyword in `normalize(text, NFC)` into a string.

@@ -129,7 +129,7 @@ impl InvertedClass {
             InvertedClass::Array => matches!(operator, "@>" | "<@" | "&&" | "="),
             InvertedClass::Jsonb => matches!(operator, "@>" | "@?" | "@@" | "?" | "?|" | "?&"),
             InvertedClass::JsonbPath => matches!(operator, "@>" | "@?" | "@@"),
-            InvertedClass::Tsvector => matches!(operator, "@@" | "@@@"),
+            InvertedClass::Tsvector => operator == "@@",
         }
     }
 

@@ -20,7 +20,9 @@ use crate::error::{Result, SqlError, SqlState};
 pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<ResolvedFunction> {
     let candidates = FUNCTIONS.get(name).map_or(&[][..], Vec::as_slice);
     let list = || arguments.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    match choose_overload(candidates, arguments) {
+    // An untyped argument fits no `anyarray`, which must not leave it to `unnest(tsvector)`.
+    let is_ambiguous = name == "unnest" && arguments == [Type::Unknown];
+    match if is_ambiguous { Resolution::Several } else { choose_overload(candidates, arguments) } {
         Resolution::One(resolved) => Ok(keep_padding(resolved, arguments)),
         Resolution::None if is_unsupported(name, arguments) => {
             Err(SqlError::unsupported(format!("the function {name}({})", list())))

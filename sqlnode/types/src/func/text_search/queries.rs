@@ -99,8 +99,6 @@ pub(in crate::func) const VERSION_7_FUNCTIONS: &[Entry] = &[
 pub(in crate::func) const VERSION_7_OPERATORS: &[Entry] = &[
     Entry::scalar("@@", "tsvector tsquery", "bool", |a, call| matches(&a[0], &a[1], call)),
     Entry::scalar("@@", "tsquery tsvector", "bool", |a, call| matches(&a[1], &a[0], call)),
-    Entry::scalar("@@@", "tsvector tsquery", "bool", |a, call| matches(&a[0], &a[1], call)),
-    Entry::scalar("@@@", "tsquery tsvector", "bool", |a, call| matches(&a[1], &a[0], call)),
     Entry::scalar("@@", "text tsquery", "bool", |a, call| matches(&vectors::from_text(a, call)?, &a[1], call)).stable(),
     Entry::scalar("@@", "text text", "bool", |a, call| {
         matches(&vectors::from_text(a, call)?, &from_words(&a[1..], call, false)?, call)

@@ -37,20 +37,28 @@ fn compare(left: &Tree<'_>, right: &Tree<'_>) -> Ordering {
     }
 }
 
-fn to_tree(query: &Query, is_canonical: bool) -> Rc<Tree<'_>> {
+#[derive(Clone, Copy, PartialEq)]
+enum Form {
+    Written,
+    Sorted,
+    /// Sorted, with nested operators of one kind merged.
+    Canonical,
+}
+
+fn to_tree(query: &Query, form: Form) -> Rc<Tree<'_>> {
     let (operator, mut pending) = match query {
         Query::Term(term) => return Rc::new(Tree::Term(term)),
         Query::Not(inner) => (None, vec![inner]),
         Query::Binary(operator, left, right) => (Some(*operator), vec![left, right]),
     };
-    let (is_flat, mut operands) = (is_canonical && is_commutative(operator), Vec::new());
+    let (is_flat, mut operands) = (form == Form::Canonical && is_commutative(operator), Vec::new());
     while let Some(operand) = pending.pop() {
         match &**operand {
             Query::Binary(inner, left, right) if is_flat && Some(*inner) == operator => pending.extend([left, right]),
-            other => operands.push(to_tree(other, is_canonical)),
+            other => operands.push(to_tree(other, form)),
         }
     }
-    if is_flat {
+    if form != Form::Written && is_commutative(operator) {
         operands.sort_by(|a, b| compare(a, b));
     }
     Rc::new(Tree::Node(operator, operands))
@@ -59,6 +67,8 @@ fn to_tree(query: &Query, is_canonical: bool) -> Rc<Tree<'_>> {
 struct Rule<'a> {
     target: Rc<Tree<'a>>,
     substitute: Option<Rc<Tree<'a>>>,
+    /// The substitute as it joins the other operands of a node.
+    sorted_substitute: Option<Rc<Tree<'a>>>,
 }
 
 impl<'a> Rule<'a> {
@@ -69,14 +79,17 @@ impl<'a> Rule<'a> {
             _ => return None,
         };
         let others = operands.iter().filter(|operand| wanted.next_if(|it| compare(it, operand).is_eq()).is_none());
-        let mut replaced: Vec<_> = others.chain(&self.substitute).cloned().collect();
+        let mut replaced: Vec<_> = others.chain(&self.sorted_substitute).cloned().collect();
         replaced.sort_by(|a, b| compare(a, b));
         wanted.next().is_none().then_some(replaced)
     }
 
     fn apply(&self, tree: &Rc<Tree<'a>>, call: &Call<'_>) -> Result<Option<Rc<Tree<'a>>>> {
         call.context.check_cancel()?;
-        if self.substitute.as_ref().is_some_and(|it| Rc::ptr_eq(it, tree)) || compare(tree, &self.target).is_eq() {
+        if self.sorted_substitute.as_ref().is_some_and(|it| Rc::ptr_eq(it, tree)) {
+            return Ok(Some(tree.clone()));
+        }
+        if compare(tree, &self.target).is_eq() {
             return Ok(self.substitute.clone());
         }
         let Tree::Node(operator, operands) = &**tree else { return Ok(Some(tree.clone())) };
@@ -108,8 +121,10 @@ pub(super) fn rewrite(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let [Some(query), Some(target), substitute] = [0, 1, 2].map(|at| Query::decode(bytes_arg(&a[at]))) else {
         return Ok(a[0].clone());
     };
-    let rule = Rule { target: to_tree(&target, true), substitute: substitute.as_ref().map(|it| to_tree(it, false)) };
+    let [substitute, sorted_substitute] =
+        [Form::Written, Form::Sorted].map(|form| substitute.as_ref().map(|it| to_tree(it, form)));
+    let rule = Rule { target: to_tree(&target, Form::Canonical), substitute, sorted_substitute };
     let mut out = QueryBuilder::default();
-    rule.apply(&to_tree(&query, true), call)?.map_or(Ok(()), |tree| push(&tree, &mut out))?;
+    rule.apply(&to_tree(&query, Form::Canonical), call)?.map_or(Ok(()), |tree| push(&tree, &mut out))?;
     out.finish().map(Value::bytes)
 }
