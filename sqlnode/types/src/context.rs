@@ -110,6 +110,10 @@ pub trait CatalogLookup {
     fn authorize_setting(&self, _name: &str, _value: &str, _store: Option<&dyn Store>) -> Result<()> {
         Ok(())
     }
+    /// Returns a collation's name, schema-qualified if the search path does not find it.
+    fn collation_name(&self, _oid: u32) -> Option<String> {
+        None
+    }
     /// Returns a view's query as SQL.
     fn view_definition(&self, _oid: u32) -> Option<String> {
         None

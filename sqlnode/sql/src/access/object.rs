@@ -51,6 +51,12 @@ impl<'a> Securable<'a> {
         Securable { id: *id, class: ObjectClass::Type, noun: "type", schema, name, owner }
     }
 
+    /// A collation has only an owner, who alone controls it, as for a type.
+    pub(crate) fn collation(catalog: &'a Catalog, collation: &'a crate::catalog::Collation) -> Self {
+        let (schema, name, owner) = (catalog.schema_of_collation(collation), &collation.name, &collation.owner);
+        Securable { id: collation.id, class: ObjectClass::Type, noun: "collation", schema, name, owner }
+    }
+
     pub(crate) fn database(database: &'a Database) -> Self {
         let Database { id, name, owner, .. } = database;
         Securable { id: id.0, class: ObjectClass::Database, noun: "database", schema: "", name, owner }
@@ -67,6 +73,7 @@ impl<'a> Securable<'a> {
     /// Returns all objects except databases.
     pub(crate) fn all(catalog: &'a Catalog) -> impl Iterator<Item = Self> {
         (catalog.schemas().map(Self::schema))
+            .chain(catalog.collations.values().map(|collation| Self::collation(catalog, collation)))
             .chain(catalog.tables_and_views().map(|table| Self::table(table)))
             .chain(catalog.routines.all().map(|routine| Self::routine(routine)))
             .chain(catalog.sequences().map(|sequence| Self::sequence(catalog, sequence)))

@@ -60,7 +60,7 @@ impl Binder<'_> {
         let mut keys = Vec::new();
         for (expr, class) in elements {
             let class = class.as_ref().map_or(Ok(None), special_class)?;
-            keys.push(ArbiterKey { expr: self.bind_key_expr(expr, target.table())?, class });
+            keys.push(ArbiterKey { expr: self.bind_key_expr(expr, target.table())?.uncollated().clone(), class });
         }
         Ok(keys)
     }

@@ -258,8 +258,9 @@ impl Binder<'_> {
                     pos,
                 )?;
                 rockpool_types::func::resolve_operator("<", Some(&ty), &ty).map_err(|error| error.at(pos.get()))?;
-                Ok(Expr::Extreme(name == "greatest", list, ty))
+                self.apply_collation(Expr::Extreme(name == "greatest", list, ty), None)
             }
+            ("pg_collation_for", 1) => self.bind_collation_for(&bound[0]),
             ("nullif", 2) => {
                 let (right, left) = (bound.pop(), bound.pop());
                 let (Some(left), Some(right)) = (left, right) else {
@@ -318,7 +319,7 @@ impl Binder<'_> {
         }
         let function = resolve_function(name, &types).map_err(|error| error.at(pos.get()))?;
         let args = self.coerce_args(args, &function.arguments, positions, pos)?;
-        Ok(check_result_of(name, Expr::Call { function: function.into(), args, position: pos }))
+        self.apply_collation(check_result_of(name, Expr::Call { function: function.into(), args, position: pos }), None)
     }
 
     pub(super) fn coerce_args(
@@ -398,6 +399,7 @@ impl Binder<'_> {
         let exprs = bound.args.iter().chain(&bound.filter).chain(bound.order.iter().map(|key| &key.expr));
         exprs.for_each(|expr| self.find_innermost_scope(expr, &mut level));
         let new = self.new_column_id();
+        self.note_collation(new, &bound.args);
         if let ("array_agg", [value]) = (bound.function.name, bound.args.as_slice()) {
             self.remember_fields(new, self.fields_of(value));
         }
@@ -514,7 +516,7 @@ impl Binder<'_> {
         for key in call.order {
             let expr = self.bind_expr(&key.expr)?;
             let expr = self.default_to_text(expr)?;
-            if call.distinct && !args.iter().any(|arg| arg.is_structurally_equal(&expr)) {
+            if call.distinct && !args.iter().any(|arg| arg.uncollated().is_structurally_equal(expr.uncollated())) {
                 let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
                 return Err(
                     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(self.expr_position(&key.expr).get())
@@ -522,7 +524,13 @@ impl Binder<'_> {
             }
             order.push(self.sort_key(expr, key)?);
         }
-        Ok(AggregateCall { function: function.into(), args, distinct: call.distinct, filter, order })
+        self.collate_aggregate(AggregateCall {
+            function: function.into(),
+            args,
+            distinct: call.distinct,
+            filter,
+            order,
+        })
     }
 
     /// Binds a set-returning function in a select list. The input row is repeated for each row that it returns.
@@ -546,6 +554,7 @@ impl Binder<'_> {
             _ => super::table_function::output_fields(&bound.function),
         };
         self.remember_fields(bound.column, fields);
+        self.note_collation(bound.column, &bound.args);
         let SetFunctions::Allowed(list) = &mut self.set_functions else {
             return Err(SqlError::internal("set-returning function state changed while binding arguments"));
         };
@@ -600,6 +609,7 @@ impl Binder<'_> {
                 _ => return Err(self.unsupported_error("ORDER BY USING an operator other than < and >", &key.expr)),
             },
         };
+        let expr = self.collated_sort_key(expr)?;
         Ok(SortKey { expr, descending, nulls_first: key.options.nulls_first.unwrap_or(descending) })
     }
 }

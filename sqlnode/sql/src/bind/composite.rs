@@ -310,6 +310,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(array_pos.get()));
         };
         let (left, comparison) = self.bind_any_all_comparison(&symbol, left, position, element)?;
+        let comparison = self.apply_collation(comparison, Some([&left, &array]))?;
         Ok(Expr::Quantified { left: Box::new(left), array: Box::new(array), comparison: Box::new(comparison), all })
     }
 
@@ -349,7 +350,9 @@ impl Binder<'_> {
         let left = self.bind_expr(left)?;
         let query = self.bind_expression_subquery(query)?;
         let element_ty = single_column_type(&query.columns, position, "subquery has too many columns")?;
+        let element = Expr::column(query.columns[0].id, element_ty.clone());
         let (left, comparison) = self.bind_any_all_comparison(symbol, left, position, element_ty)?;
+        let comparison = self.apply_collation(comparison, Some([&left, &element]))?;
         let kind = SubqueryKind::Quantified { left: Box::new(left), comparison: Box::new(comparison), all };
         Ok(self.subquery_expr(kind, query.plan, Type::Bool, position))
     }
@@ -364,6 +367,7 @@ impl Binder<'_> {
         position: Position,
     ) -> Result<Expr> {
         let (left, plan) = self.bind_row_and_query_as_records(fields, query, position)?;
+        self.reject_collated_rows(symbol, &left, &plan)?;
         let comparison = compare_by_field(symbol, Expr::Element(0, Type::Record), Expr::Element(1, Type::Record))?;
         let kind = SubqueryKind::Quantified { left: Box::new(left), comparison: Box::new(comparison), all };
         Ok(self.subquery_expr(kind, plan, Type::Bool, position))
@@ -378,6 +382,7 @@ impl Binder<'_> {
         position: Position,
     ) -> Result<Expr> {
         let (left, plan) = self.bind_row_and_query_as_records(fields, query, position)?;
+        self.reject_collated_rows(symbol, &left, &plan)?;
         let right = self.subquery_expr(SubqueryKind::Scalar, plan, Type::Record, position);
         compare_by_field(symbol, left, right)
     }

@@ -120,22 +120,7 @@ impl Binder<'_> {
             Ast::Tuple(items) => self.bind_row_constructor(&items.iter().collect::<Vec<_>>()),
             Ast::Array(array) => self.bind_array(&array.elem, None),
             Ast::CompoundFieldAccess { root, access_chain } => self.bind_subscript(root, access_chain, ast),
-            Ast::Collate { expr, collation } => {
-                super::types::check_collation(collation).map_err(|error| {
-                    let ident = collation.0.first().and_then(|part| part.as_ident());
-                    error.at(ident.and_then(|ident| self.ident_position(ident)))
-                })?;
-                let expr = self.bind_expr(expr)?;
-                let ty = expr.ty();
-                let texts = |ty: &Type| {
-                    matches!(ty.without_domain(), Type::Text | Type::Varchar(_) | Type::Char(_) | Type::Name)
-                };
-                if ty != Type::Unknown && !texts(ty.element().unwrap_or(&ty)) {
-                    let message = format!("collations are not supported by type {ty}");
-                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(self.expr_position(ast).get()));
-                }
-                Ok(expr)
-            }
+            Ast::Collate { expr, collation } => self.bind_collate(expr, collation),
             Ast::Interval(interval) if interval.leading_field.is_none() => {
                 let pos = self.expr_position(&interval.value);
                 let text = self.bind_expr(&interval.value)?;
@@ -370,9 +355,11 @@ impl Binder<'_> {
         let plain = left_ty.same_base(&right_ty) && !matches!(left_ty, Type::Char(_)) && !constructors;
         match CompareOp::parse(symbol) {
             Some(op) if plain && function.result == Type::Bool => {
-                Ok(Expr::Compare { op, left: Box::new(left), right: Box::new(right) })
+                self.apply_collation(Expr::Compare { op, left: Box::new(left), right: Box::new(right) }, None)
             }
-            _ => Ok(Expr::Call { function: function.into(), args: vec![left, right], position }),
+            _ => {
+                self.apply_collation(Expr::Call { function: function.into(), args: vec![left, right], position }, None)
+            }
         }
     }
 

@@ -190,6 +190,7 @@ impl Binder<'_> {
                         let side = if kind == JoinKind::Right { right_expr } else { left_expr };
                         self.coerce(side, &ty, CastContext::Implicit, pos)?
                     };
+                    self.note_collation(id, [&expr]);
                     computed.push((id, expr));
                     ScopeColumn::new(name, id, ty)
                 }

@@ -153,6 +153,7 @@ impl Binder<'_> {
                 SqlError::new(SqlState::WINDOWING_ERROR, "window functions are not allowed in GROUP BY").at(pos)
             );
         }
+        let expr = expr.uncollated().clone();
         if let Some(at) = groups.iter().position(|(_, other)| other.is_structurally_equal(&expr)) {
             return Ok(at);
         }

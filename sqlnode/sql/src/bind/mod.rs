@@ -41,6 +41,7 @@
 
 mod arbiter;
 mod call;
+mod collation;
 mod composite;
 mod dml;
 mod explain;
@@ -82,7 +83,7 @@ use sqlparser::tokenizer::Span;
 
 pub(crate) use explain::has_analyze_option;
 pub(crate) use routines::{RoutineUsage, Shape, Variables, aggregate_function, bind_variable_type, choose_by_types};
-pub(crate) use types::{bind_type, check_collation};
+pub(crate) use types::bind_type;
 
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 
@@ -210,6 +211,7 @@ pub(crate) struct Binder<'a> {
     grouping_calls: Vec<(ColumnId, Vec<Expr>)>,
     /// The fields of the computed columns that hold records, where they are known.
     record_fields: std::collections::BTreeMap<ColumnId, record::Fields>,
+    pub(crate) collations: collation::Collations,
     views: relation::ViewContext,
     pub(crate) routines: routines::RoutineContext,
     /// Stored tables referenced anywhere in the statement.
@@ -271,6 +273,7 @@ impl<'a> Binder<'a> {
             windows: window::WindowCalls::Refused("this clause"),
             grouping_calls: vec![],
             record_fields: Default::default(),
+            collations: Default::default(),
             views: Default::default(),
             routines: Default::default(),
             once: CacheIdAllocator::default(),
@@ -389,6 +392,7 @@ impl<'a> Binder<'a> {
     /// Returns the scope entry for a stored table, and each column's id with its position in the table.
     fn table_scope(&mut self, table: &Table, alias: &str) -> (ScopeTable, Vec<(ColumnId, usize)>) {
         let ids: Vec<ColumnId> = table.columns.iter().map(|_| self.new_column_id()).collect();
+        self.note_table_collations(table, ids.iter().copied());
         let entry = relation::scope_entry(table, alias, &ids, relation::visible_column_names(table));
         (entry, ids.into_iter().enumerate().map(|(at, id)| (id, at)).collect())
     }
@@ -403,6 +407,11 @@ impl<'a> Binder<'a> {
         let from = expr.ty();
         if from == *to || (context == CastContext::Implicit && from.same_base(to)) {
             return Ok(expr);
+        }
+        if from == Type::Unknown
+            && let Some(id) = expr.explicit_collation()
+        {
+            return self.coerce_collated(id, expr, to, context, position);
         }
         match expr {
             Expr::Param(number, Type::Unknown) => {

@@ -80,7 +80,7 @@ impl Binder<'_> {
     ) -> Result<Option<Expr>> {
         let [key] = order.as_slice() else { return Ok(None) };
         let converts = |from: &Type, to: &Type| *from == Type::Unknown || can_cast(from, to, CastContext::Implicit);
-        let element = match (&op, key.expr.ty().without_domain().base()) {
+        let element = match (&op, key.expr.uncollated().ty().without_domain().base()) {
             (Intrinsic::PercentileCont, ty) if converts(&ty, &Type::Float8) => Type::Float8,
             (Intrinsic::PercentileCont, ty) if converts(&ty, &Type::Interval(None)) => Type::Interval(None),
             (Intrinsic::PercentileCont, _) => return Ok(None),
@@ -101,7 +101,7 @@ impl Binder<'_> {
             }
             args.push(self.coerce(fraction, &wanted, CastContext::Implicit, pos)?);
         }
-        let value = self.coerce(key.expr.clone(), &element, CastContext::Implicit, pos)?;
+        let value = self.coerce(key.expr.uncollated().clone(), &element, CastContext::Implicit, pos)?;
         let filter = Expr::And(filter.into_iter().chain([not(Expr::IsNull(Box::new(value.clone())))]).collect());
         args.insert(0, self.collect_sorted(value, order, Some(filter), pos)?);
         Ok(Some(Expr::intrinsic(op, args, ty)))
@@ -120,6 +120,11 @@ impl Binder<'_> {
         }
         let mut args = Vec::new();
         for (arg, key) in direct.into_iter().zip(&mut order) {
+            if self.has_locale(&arg) || key.expr.ty() != key.expr.uncollated().ty() {
+                return Err(
+                    SqlError::unsupported("a hypothetical-set aggregate with a locale's collation").at(pos.get())
+                );
+            }
             let ty = self.common_type_at(&[key.expr.ty(), arg.ty()], "WITHIN GROUP", pos)?;
             key.expr = self.coerce(key.expr.clone(), &ty, CastContext::Implicit, pos)?;
             args.push(self.coerce(arg, &ty, CastContext::Implicit, pos)?);

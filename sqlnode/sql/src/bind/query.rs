@@ -182,6 +182,7 @@ impl Binder<'_> {
 
     /// Binds an ORDER BY that may only refer to output columns, by position or by name. VALUES also takes expressions.
     fn bind_order_by_output(&mut self, query: BoundQuery, order: &[ast::OrderByExpr]) -> Result<BoundSelect> {
+        self.note_plan_collations(&query.plan);
         let mut keys: Vec<SortKey> = Vec::new();
         let scope = self.derived_table_scope(&query, None)?;
         for key in order {
@@ -206,7 +207,7 @@ impl Binder<'_> {
                     let bound = self.bind_expr(&key.expr);
                     self.scopes.pop();
                     match bound? {
-                        column @ Expr::Column { .. } => column,
+                        column if matches!(column.uncollated(), Expr::Column { .. }) => column,
                         expr if matches!(query.plan, Plan::Rows { .. }) => self.default_to_text(expr)?,
                         _ => {
                             let message = "invalid UNION/INTERSECT/EXCEPT ORDER BY clause";

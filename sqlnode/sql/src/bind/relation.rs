@@ -130,7 +130,8 @@ impl Binder<'_> {
     }
 
     pub(super) fn full_scan(&mut self, table: Arc<Table>) -> Scan {
-        let columns = (0..table.columns.len()).map(|at| (self.new_column_id(), at)).collect();
+        let columns: Vec<_> = (0..table.columns.len()).map(|at| (self.new_column_id(), at)).collect();
+        self.note_table_collations(&table, columns.iter().map(|(id, _)| *id));
         Scan {
             alias: table.name.clone(),
             is_partitioned: self.catalog.partitions.is_partitioned(table.id),

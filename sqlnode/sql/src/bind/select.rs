@@ -165,10 +165,12 @@ impl Binder<'_> {
         let outputs = computed.len();
         let keys = order.iter_mut().map(|(key, item)| (&mut key.expr, *item));
         for (expr, item) in keys.chain(distinct_on.iter_mut().map(|(key, item)| (key, *item))) {
+            let expr = expr.uncollated_mut();
             if !matches!(expr, Expr::Constant(..)) {
                 // A key that repeats a volatile expression of the list means that column's value.
-                let repeated =
-                    || computed.iter().find(|(_, other)| other.is_structurally_equal(expr)).map(|(id, _)| *id);
+                let repeated = || {
+                    computed.iter().find(|(_, other)| other.uncollated().is_structurally_equal(expr)).map(|(id, _)| *id)
+                };
                 let id = item.map(|at| columns[at].id).or_else(repeated);
                 *expr = Expr::column(
                     id.unwrap_or_else(|| self.output_column_for(&mut computed, &own, expr.clone())),
@@ -192,7 +194,9 @@ impl Binder<'_> {
             }
             Some(ast::Distinct::On(_)) => {
                 let leading = order.iter().take(distinct_on.len());
-                if !leading.clone().all(|key| distinct_on.iter().any(|expr| expr.is_structurally_equal(&key.expr))) {
+                if !leading.clone().all(|key| {
+                    distinct_on.iter().any(|expr| expr.uncollated().is_structurally_equal(key.expr.uncollated()))
+                }) {
                     let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
                     return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
                 }
@@ -202,6 +206,7 @@ impl Binder<'_> {
                 plan = Plan::Distinct { input: Box::new(plan), keys: distinct_on };
             }
         }
+        self.note_plan_collations(&plan);
         Ok(BoundSelect { plan, columns, order })
     }
 
@@ -284,6 +289,7 @@ impl Binder<'_> {
         let items = self.bind_select_list(items, None)?;
         let output = |item: SelectListItem| {
             let (id, ty) = (self.new_column_id(), item.expr.ty());
+            self.note_collation(id, [&item.expr]);
             self.remember_fields(id, self.fields_of(&item.expr));
             (OutputColumn { name: item.name, id, ty, source: item.source }, item.expr)
         };

@@ -45,6 +45,7 @@ impl Binder<'_> {
                     place.ok_or_else(|| SqlError::internal("column has no position in its table"))?,
                 );
             }
+            self.note_table_collations(table, ColumnId::all_for_table(table));
             scope.tables.push(entry);
         }
         self.without_outer_scopes(|binder| {

@@ -151,6 +151,7 @@ impl Binder<'_> {
             }
             binder.bind_set_functions(&name, calls, alias, ordinality)
         })?;
+        self.note_plan_collations(&plan);
         Ok((plan, scope, true))
     }
 
@@ -202,6 +203,7 @@ impl Binder<'_> {
         columns.extend(ordinality.map(|id| ScopeColumn::new("ordinality", id, Type::Int8)));
         let functions = calls.into_iter().map(|(_, call)| call).collect();
         let plan = Plan::Functions { functions, ordinality };
+        self.note_plan_collations(&plan);
         self.function_scope(name, if fields.is_empty() { plan } else { plan.with_columns(fields) }, columns, alias)
     }
 

@@ -2,7 +2,7 @@
 
 use rockpool_types::interval::{FieldRange, parse_interval_within};
 use rockpool_types::{Interval, Result, SqlError, SqlState, Type};
-use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, TimezoneInfo};
+use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
 use crate::name::name_parts;
 
@@ -133,21 +133,6 @@ pub(crate) fn bind_type(ty: &DataType) -> Result<Type> {
         DataType::Custom(name, modifiers) => bind_custom_type(&name_parts(name)?, modifiers)?,
         other => return Err(unknown_type_error(&other.to_string().to_lowercase())),
     })
-}
-
-/// Rejects all collations except the bytewise ones, since text is always compared byte by byte.
-pub(crate) fn check_collation(name: &ObjectName) -> Result<()> {
-    let parts = name_parts(name)?;
-    let known = match parts.as_slice() {
-        [name] => name,
-        [schema, name] if schema == rockpool_types::PG_CATALOG => name,
-        _ => "",
-    };
-    if matches!(known, "default" | "C" | "POSIX" | "ucs_basic") {
-        return Ok(());
-    }
-    let message = format!("collation \"{}\" for encoding \"UTF8\" does not exist", parts.join("."));
-    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
 }
 
 fn unknown_type_error(name: &str) -> SqlError {

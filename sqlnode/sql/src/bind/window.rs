@@ -115,6 +115,7 @@ impl Binder<'_> {
             return Ok(Expr::column(*id, ty));
         }
         let id = self.new_column_id();
+        self.note_collation(id, call.exprs());
         self.remember_fields(
             id,
             call.exprs().first().filter(|_| ty == Type::Record).and_then(|value| self.fields_of(value)),

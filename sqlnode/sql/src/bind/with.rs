@@ -206,7 +206,7 @@ impl Binder<'_> {
                 self.try_bind_recursive_cte(&cte.name, &cte.aliases, &cte.query, cte.traversal.as_deref())?
         {
             for column in &mut columns {
-                column.id = self.new_column_id();
+                column.id = self.copy_column_id(column.id);
             }
             let (name, ids) = (cte.name.clone(), columns.iter().map(|column| column.id).collect());
             let plan = Plan::Recursive {
@@ -356,7 +356,7 @@ impl Binder<'_> {
                 let mut columns = shared.columns.clone();
                 for column in columns.iter_mut().filter(|_| !is_first) {
                     let fields = self.record_fields.get(&column.id).cloned();
-                    column.id = self.new_column_id();
+                    column.id = self.copy_column_id(column.id);
                     self.remember_fields(column.id, fields);
                 }
                 let ids = columns.iter().map(|column| column.id).collect();

@@ -195,18 +195,35 @@ fn read_version_6_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
 }
 
 fn write_version_7_fields(w: &mut Writer, table: &Table) {
+    table.columns.iter().for_each(|column| w.write_optional(column.collation.as_ref(), |w, id| w.write_u32(*id)));
+    if let Some(view) = &table.view {
+        w.write_count(view.collations.len());
+        for (written, id) in &view.collations {
+            w.write_count(written.len());
+            written.iter().for_each(|part| w.write_text(part));
+            w.write_u32(*id);
+        }
+    }
     for form in table.indexes.iter().flat_map(|index| &index.forms) {
         w.write_optional(InvertedClassInfo::of(form), |w, info| w.write_u32(info.oid));
+        w.write_optional(form.collation.as_ref(), |w, id| w.write_u32(*id));
     }
 }
 
 fn read_version_7_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
+    for column in &mut table.columns {
+        column.collation = r.read_optional(Reader::read_u32)?;
+    }
+    if let Some(view) = &mut table.view {
+        Arc::make_mut(view).collations.extend(r.read_list(|r| Ok((r.read_list(Reader::read_text)?, r.read_u32()?)))?);
+    }
     for form in table.indexes.iter_mut().flat_map(|index| &mut index.forms) {
         form.inverted = r.read_optional(|r| {
             let oid = r.read_u32()?;
             let known = INVERTED_CLASSES.iter().find(|info| info.oid == oid);
             known.map(|info| info.class).ok_or_else(|| SqlError::corrupted(format!("unknown operator class {oid}")))
         })?;
+        form.collation = r.read_optional(Reader::read_u32)?;
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ mod access;
 mod access_storage;
 mod bytes;
 mod codec;
+mod collation;
 mod database;
 mod expression;
 mod inverted;
@@ -51,6 +52,7 @@ pub(crate) use bytes::{
     CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, Writer,
 };
 pub(crate) use codec::write_expression;
+pub(crate) use collation::{Collation, DEFAULT_COLLATION_OID};
 pub use database::is_database_dropped;
 pub(crate) use database::{DEFAULT_TEMPLATE, Database, Databases, is_database_oid, main_database};
 pub(crate) use expression::{StoredExpr, read_node_tree};
@@ -104,6 +106,8 @@ pub(crate) struct TableColumn {
     pub name: String,
     /// The column's type, including its modifier.
     pub ty: Type,
+    /// The OID of the column's collation, unless it is the default.
+    pub collation: Option<u32>,
     pub not_null: bool,
     pub default: Option<StoredExpr>,
     /// The value in rows that were stored before the column was added: its default at that time.
@@ -130,6 +134,7 @@ impl TableColumn {
         TableColumn {
             name,
             ty,
+            collation: None,
             not_null: false,
             default: None,
             missing: Value::Null,
@@ -203,6 +208,8 @@ impl Index {
 pub(crate) struct IndexColumnOptions {
     /// The operator class, unless it is the type's default.
     pub class: Option<String>,
+    /// The OID of the declared collation. It is only shown: entries are ordered by bytes.
+    pub collation: Option<u32>,
     pub descending: bool,
     pub nulls_first: bool,
     /// How the column is split into terms. Either all columns of an index have this, or none.
@@ -387,9 +394,17 @@ impl Table {
                 "a view that uses a row type",
             ),
             (self.indexes.iter().any(Index::is_inverted), "a GIN index"),
+            (self.declared_collations().next().is_some(), "a collation"),
         ];
         let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
         own.or_else(|| self.job.as_ref()?.target.version_7_feature())
+    }
+
+    /// Returns the OIDs of the collations of the columns and index keys, and of those that a view's query names.
+    pub(crate) fn declared_collations(&self) -> impl Iterator<Item = u32> {
+        let columns = self.columns.iter().filter(|column| !column.dropped).filter_map(|column| column.collation);
+        let keys = self.indexes.iter().flat_map(|index| &index.forms).filter_map(|form| form.collation);
+        columns.chain(keys).chain(self.view.iter().flat_map(|view| view.collations.values().copied()))
     }
 
     /// Returns the primary index, which stores the rows.
@@ -506,6 +521,8 @@ pub(crate) struct Catalog {
     sequences: BTreeMap<u32, Arc<Sequence>>,
     names: BTreeMap<(String, String), Relation>,
     pub(crate) partitions: partitions::Partitions,
+    /// The collations that are not built in.
+    pub(crate) collations: BTreeMap<u32, Collation>,
     /// Comments, keyed by OID and column number (0 for the object itself).
     comments: BTreeMap<(u32, u32), String>,
     /// The catalog entries that are still stored in an earlier format.
@@ -558,6 +575,7 @@ impl Catalog {
             database: self.database,
             databases: self.databases,
             roles_table: self.roles_table,
+            collations: self.collations,
             comments: self.comments,
             partitions: self.partitions,
             types: self.types,

@@ -217,6 +217,7 @@ impl Catalog {
         let mut catalog = Catalog::from_parts(version, next_id, schemas, tables, sequences);
         (catalog.database, catalog.databases, catalog.roles_table) = (database, databases, roles_table);
         catalog.types = types;
+        catalog.collations = super::Collation::read_all(store)?;
         catalog.comments = read_comments(store)?;
         catalog.routines = super::Routines::read(store, &catalog)?;
         // `pg_dump` expects this comment, and writes a statement for any other.

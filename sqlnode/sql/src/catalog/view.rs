@@ -14,6 +14,8 @@ pub(crate) struct View {
     /// The names that the query gives its result columns, which may differ from those of the view.
     pub names: Vec<String>,
     pub sources: Vec<ViewSource>,
+    /// The OID of each collation that the query names, by the name as it is written.
+    pub collations: std::collections::BTreeMap<Vec<String>, u32>,
     /// The `regclass` constants in `query`, in order, each as its exact text with the relation's OID.
     pub constants: Vec<(String, u32)>,
     pub check: CheckOption,
@@ -130,6 +132,7 @@ impl View {
             })
         };
         Ok(View {
+            collations: Default::default(),
             query: r.read_text()?,
             names: r.read_list(Reader::read_text)?,
             sources: r.read_list(source)?,

@@ -61,6 +61,11 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
             create.columns.iter().for_each(|column| found.add_column_references(column));
             create.constraints.iter().for_each(|constraint| found.add_constraint_references(constraint));
         }
+        Ast::CreateCollation(create) => found.add_new(&create.name),
+        Ast::AlterCollation(ast::AlterCollation {
+            operation: ast::AlterCollationOperation::SetSchema { schema_name },
+            ..
+        }) => found.add_schema(schema_name),
         Ast::CreateIndex(create) => found.add_existing(&create.table_name),
         Ast::CreateSchema {
             schema_name: ast::SchemaName::Simple(name) | ast::SchemaName::NamedAuthorization(name, _),

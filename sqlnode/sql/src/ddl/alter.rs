@@ -98,8 +98,10 @@ impl Ddl<'_> {
                 let ty = self.binder().bind_type(data_type)?;
                 self.reject_type_change_under_view(table, at)?;
                 self.reject_type_change_under_policy(table, at)?;
+                let (collation, using) = crate::parse::collate_and_using(using.as_ref());
+                self.change_collation(table, at, &ty, collation)?;
                 reject_type_change(table, at, &ty, using.is_some())?;
-                self.change_column_type(table, at, ty.clone(), using.as_ref())?;
+                self.change_column_type(table, at, ty.clone(), using)?;
                 let Some(mut sequence) = self.identity_sequence(table, at).filter(|it| it.ty != ty) else {
                     return Ok(());
                 };

@@ -37,9 +37,7 @@ impl Ddl<'_> {
                         Some(at),
                     )?;
                 }
-                ColumnOption::Collation(collation) => {
-                    crate::bind::check_collation(collation).map_err(|error| error.at(self.name_position(collation)))?;
-                }
+                ColumnOption::Collation(_) => {}
                 other => return Err(SqlError::unsupported(format!("the column option {other}"))),
             }
         }

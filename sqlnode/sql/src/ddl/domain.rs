@@ -3,7 +3,6 @@
 use rockpool_types::{Result, SqlError, SqlState, Value};
 use sqlparser::ast;
 
-use super::user_type::check_part_collation;
 use super::{Ddl, validate_new_identifier};
 use crate::catalog::{Check, Domain, StoredExpr, Table, TypeDefinition, require_no_job};
 use crate::env::Context;
@@ -74,7 +73,7 @@ impl Ddl<'_> {
         change: &DomainChange,
     ) -> Result<()> {
         match change {
-            DomainChange::Collate(name) => check_part_collation(&domain.base, name)?,
+            DomainChange::Collate(name) => self.check_part_collation(&domain.base, name)?,
             DomainChange::Default(None) => domain.default = None,
             DomainChange::Default(Some(value)) => domain.default = self.bind_column_default(value, &domain.base)?,
             DomainChange::NotNull(not_null) => {

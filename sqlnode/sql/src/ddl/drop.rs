@@ -44,6 +44,10 @@ impl Ddl<'_> {
                 }
                 Ok("DROP SEQUENCE")
             }
+            ObjectType::Collation => names
+                .iter()
+                .try_for_each(|name| self.drop_collation(name, if_exists, cascade))
+                .map(|()| "DROP COLLATION"),
             ObjectType::Schema => {
                 for name in names {
                     self.drop_schema(name, if_exists, cascade)?;
@@ -252,6 +256,7 @@ impl Ddl<'_> {
             .chain(self.catalog.user_types().map(|entry| &entry.schema))
             .chain(self.catalog.routines.all().map(|routine| &routine.schema));
         let empty = tables.chain(self.catalog.sequences().map(|sequence| &sequence.schema)).all(|it| *it != shown);
+        let empty = empty && self.catalog.collations.values().all(|it| it.schema != schema.id);
         if !cascade && !empty {
             let message = format!("cannot drop schema {shown} because other objects depend on it");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
@@ -270,6 +275,7 @@ impl Ddl<'_> {
         self.drop_types(&types, true)?;
         let routines = self.catalog.routines.all().filter(|routine| routine.schema == schema.name);
         self.drop_routines(&routines.map(|routine| routine.id).collect::<Vec<_>>(), true)?;
+        self.drop_collations_of(schema)?;
         self.writer.drop_schema(schema.id)
     }
 }

@@ -58,6 +58,7 @@ impl Ddl<'_> {
         for column in &create.columns {
             let at = self.index_column_position(&mut widened, &column.column.expr)?;
             columns.push(at);
+            let collation = self.key_collation(&column.column.expr, &widened.columns[at])?;
             if is_inverted {
                 forms.push(self.inverted_column_options(create, column, &widened.columns[at].ty)?);
                 continue;
@@ -75,6 +76,7 @@ impl Ddl<'_> {
                 descending,
                 nulls_first: options.nulls_first.unwrap_or(descending),
                 inverted: None,
+                collation,
             });
         }
         if matches!(create.using, Some(ast::IndexType::Hash)) {
@@ -143,10 +145,8 @@ impl Ddl<'_> {
     /// Returns the position of an index's key column, which is added to the table if the key is an expression.
     fn index_column_position(&self, table: &mut Table, key: &ast::Expr) -> Result<usize> {
         match key {
-            ast::Expr::Nested(inner) => self.index_column_position(table, inner),
-            ast::Expr::Collate { expr, collation } => {
-                crate::bind::check_collation(collation)?;
-                self.index_column_position(table, expr)
+            ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } => {
+                self.index_column_position(table, inner)
             }
             ast::Expr::Identifier(ident) => {
                 let (name, place) = (crate::name::case_fold_ident(ident), self.source.char_position(ident.span.start));

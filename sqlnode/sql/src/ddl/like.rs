@@ -70,6 +70,7 @@ impl Ddl<'_> {
             let at = table.columns.len();
             let mut column = TableColumn {
                 not_null: original.not_null,
+                collation: original.collation,
                 ..TableColumn::new(original.name.clone(), original.ty.clone())
             };
             match self.identity_sequence(source, from) {

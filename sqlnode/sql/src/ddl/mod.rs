@@ -8,6 +8,7 @@ mod access;
 mod affected;
 mod alter;
 mod alter_object;
+mod collation;
 mod comment;
 mod constraint;
 mod database;
@@ -242,9 +243,14 @@ impl<'a> Ddl<'a> {
                 }
                 "CREATE SEQUENCE"
             }
+            Ast::Comment { object_type: ast::CommentObject::Collation, object_name, comment, .. } => {
+                ddl.comment_on_collation(object_name, comment.as_deref()).map(|()| "COMMENT")?
+            }
             Ast::Comment { object_type, object_name, comment, if_exists: false } => {
                 ddl.set_comment(*object_type, object_name, comment.as_deref())?
             }
+            Ast::CreateCollation(create) => ddl.create_collation(create).map(|()| "CREATE COLLATION")?,
+            Ast::AlterCollation(alter) => ddl.alter_collation(alter).map(|()| "ALTER COLLATION")?,
             Ast::Truncate(truncate) => ddl.truncate(truncate)?,
             Ast::CreateExtension(create) => ddl.create_extension(create)?,
             Ast::Drop {

@@ -124,6 +124,7 @@ impl Ddl<'_> {
         for option in &def.options {
             match &option.option {
                 ColumnOption::NotNull => column.not_null = true,
+                ColumnOption::Collation(name) => column.collation = self.binder().column_collation(name, &column.ty)?,
                 ColumnOption::Default(expr) => column.default = self.bind_column_default(expr, &column.ty)?,
                 ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                     column.identity = Some(match generated_as {

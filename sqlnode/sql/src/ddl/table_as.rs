@@ -13,11 +13,11 @@ use crate::exec;
 use crate::name::{case_fold_ident, name_parts};
 use crate::optimize::Optimizer;
 use crate::parse::UNTYPED_MARKER;
-use crate::plan::{OutputColumn, resolve_column_slots};
+use crate::plan::resolve_column_slots;
 use crate::session::CommandTag;
 
 /// Gives a table without columns those of a query. `names` replace the first columns' names.
-pub(super) fn add_query_columns(table: &mut Table, columns: &[OutputColumn], names: &[ast::Ident]) -> Result<()> {
+pub(super) fn add_query_columns(table: &mut Table, columns: &[TableColumn], names: &[ast::Ident]) -> Result<()> {
     if names.len() > columns.len() {
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
     }
@@ -29,7 +29,7 @@ pub(super) fn add_query_columns(table: &mut Table, columns: &[OutputColumn], nam
             let message = format!("column \"{name}\" has pseudo-type {}", column.ty);
             return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
-        table.columns.push(TableColumn::new(name, column.ty.clone()));
+        table.columns.push(TableColumn { name, ..column.clone() });
     }
     if !table.is_plain_view() {
         add_row_id_key(table);
@@ -49,7 +49,7 @@ impl Ddl<'_> {
         let mut tag = CommandTag::Command("CREATE TABLE AS");
         let Some(mut table) = self.start_table(create)? else { return Ok(tag) };
         let names: Vec<ast::Ident> = create.columns.iter().map(|column| column.name.clone()).collect();
-        add_query_columns(&mut table, &query.columns, &names)?;
+        add_query_columns(&mut table, &binder.table_columns(&query.columns)?, &names)?;
         self.writer.put_table(&table)?;
         if create.with_data.as_ref().is_none_or(|with| with.data) {
             tag = CommandTag::Select(self.fill_table(table, binder, query)?);

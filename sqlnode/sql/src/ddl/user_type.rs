@@ -4,7 +4,7 @@ use rockpool_types::{PG_CATALOG, Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::{Ddl, validate_new_identifier};
-use crate::bind::check_collation;
+
 use crate::catalog::{CONSTRAINT_COMMENT_COLUMN, Relation, TABLE_COLUMNS_MAX, TableColumn, TypeDefinition, UserType};
 use crate::name::{case_fold_ident, name_parts};
 use crate::parse::{AttributeChange, TypeAction, TypeStatement};
@@ -28,14 +28,6 @@ fn free_attribute_name(attributes: &[TableColumn], owner: &str, name: &ast::Iden
         )),
         Err(_) => Ok(name),
     }
-}
-
-pub(super) fn check_part_collation(ty: &Type, collation: &ast::ObjectName) -> Result<()> {
-    check_collation(collation)?;
-    if ty.element().unwrap_or(ty).without_domain().is_text() {
-        return Ok(());
-    }
-    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, format!("collations are not supported by type {ty}")))
 }
 
 impl<'a> Ddl<'a> {
@@ -155,7 +147,7 @@ impl<'a> Ddl<'a> {
         if matches!(ty, Type::Int2vector | Type::Oidvector | Type::NodeTree) {
             return Err(SqlError::unsupported(format!("a type that is built from {ty}")));
         }
-        collation.map_or(Ok(()), |name| check_part_collation(&ty, name)).map(|()| ty)
+        collation.map_or(Ok(()), |name| self.check_part_collation(&ty, name)).map(|()| ty)
     }
 
     fn change_attribute(&self, attributes: &mut Vec<TableColumn>, owner: &str, change: &AttributeChange) -> Result<()> {

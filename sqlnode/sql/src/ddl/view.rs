@@ -10,11 +10,11 @@ use super::Ddl;
 use super::table::check_storage_option;
 use super::table_as::add_query_columns;
 use crate::bind::Binder;
-use crate::catalog::{CheckOption, Relation, Table, View, is_temporary_schema, require_no_job};
+use crate::catalog::{CheckOption, Relation, Table, TableColumn, View, is_temporary_schema, require_no_job};
 use crate::name::{case_fold_ident, name_parts};
 use crate::parse::view_text::{is_keyword, replace_ranges};
 use crate::parse::{CreateView, Refresh, RelationOption, changes_rows, parse_one, tokenize};
-use crate::plan::OutputColumn;
+
 use crate::session::CommandTag;
 
 /// Returns the query that `CREATE RECURSIVE VIEW` stands for, around the text of the written one.
@@ -145,7 +145,7 @@ impl Ddl<'_> {
     }
 
     /// Builds the stored form of a view's query, and returns it with the query's result columns.
-    fn define_view(&self, create: &CreateView) -> Result<(View, Vec<OutputColumn>)> {
+    fn define_view(&self, create: &CreateView) -> Result<(View, Vec<TableColumn>)> {
         let span = self.source.byte_offset(create.query_span.start)..self.source.byte_offset(create.query_span.end);
         let (mut query, constants) = self.normalize_query(self.source.text().get(span).unwrap_or_default())?;
         if create.flags.recursive {
@@ -162,6 +162,7 @@ impl Ddl<'_> {
         let statement = parse_one(&query)?;
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, statement.source(), &[]);
         let (columns, sources) = binder.bind_view_definition(statement.as_query()?)?;
+        let (columns, collations) = (binder.table_columns(&columns)?, std::mem::take(&mut binder.collations.named));
         // Privileges were checked for the query as it was written, so the stored text must read nothing else.
         let mut written = self.binder();
         bind_new_view(create, &mut written)?;
@@ -176,8 +177,17 @@ impl Ddl<'_> {
             .try_for_each(|it| require_no_job(it))?;
         let names = columns.iter().map(|column| column.name.clone()).collect();
         let (materialized, populated) = (create.flags.materialized, create.with_data || !create.flags.materialized);
-        let mut view =
-            View { query, names, sources, constants, check: create.check, updatable: false, materialized, populated };
+        let mut view = View {
+            query,
+            names,
+            sources,
+            collations,
+            constants,
+            check: create.check,
+            updatable: false,
+            materialized,
+            populated,
+        };
         match materialized {
             true => create.options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
             false => apply_view_options(&mut view, &create.options)?,

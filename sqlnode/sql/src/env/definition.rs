@@ -15,9 +15,12 @@ pub(super) fn render_column_list(table: &Table, positions: &[usize]) -> String {
     positions.iter().map(|&at| quote_identifier(&table.columns[at].name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Appends an index column's operator class and sort order to its text.
-fn render_key_column(mut text: String, index: &Index, at: usize) -> String {
+/// Appends an index column's collation, operator class and sort order to its text.
+fn render_key_column(mut text: String, index: &Index, at: usize, context: &TextContext<'_>) -> String {
     let Some(form) = index.forms.get(at) else { return text };
+    if let Some(name) = form.collation.and_then(|id| context.catalog.collation_name(id)) {
+        text.extend([" COLLATE ", &name]);
+    }
     if let Some(class) = &form.class {
         text.push(' ');
         text.push_str(class);
@@ -117,7 +120,8 @@ impl Definitions<'_> {
                 }
             };
         }
-        let keys: Vec<String> = (0..index.columns.len()).map(|at| render_key_column(key(at), index, at)).collect();
+        let keys: Vec<String> =
+            (0..index.columns.len()).map(|at| render_key_column(key(at), index, at, &self.text)).collect();
         let schema = match pretty && self.text.catalog.relation_is_visible(table.id) == Some(true) {
             true => String::new(),
             false => format!("{}.", quote_identifier(&table.schema)),

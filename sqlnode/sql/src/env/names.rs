@@ -329,6 +329,13 @@ impl CatalogLookup for NameResolver<'_> {
         self.session.cluster_version().is_none_or(|version| version >= 6)
     }
 
+    fn collation_name(&self, oid: u32) -> Option<String> {
+        let collation = self.catalog_with_dependency().collation(oid)?;
+        let found = self.catalog.resolve_collation(std::slice::from_ref(&collation.name), &search_path(self.session));
+        let [schema, name] = [self.catalog.schema_of_collation(collation), &collation.name].map(quote_identifier);
+        Some(if found.is_ok_and(|found| found.id == oid) { name } else { format!("{schema}.{name}") })
+    }
+
     fn view_definition(&self, oid: u32) -> Option<String> {
         let table = self.catalog_with_dependency().table_by_id(oid)?;
         let view = table.view.as_deref()?;

@@ -27,6 +27,7 @@ fn is_session_independent(ty: &Type) -> bool {
 }
 
 pub(super) fn fold_expr(expr: &mut Expr, ctx: &Context<'_>) {
+    expr.remove_collate();
     if rewrite_as_comparison(expr) {
         expr.children_mut().into_iter().for_each(|operand| fold_expr(operand, ctx));
     }

@@ -20,6 +20,7 @@ pub(super) fn read_indexed_expressions(mut plan: Plan, _runtime: &Runtime<'_>) -
 fn expression_of(scan: &Scan, at: usize) -> Option<Expr> {
     let stored = scan.table.columns[at].indexed_expression().filter(|it| !it.referenced_columns().is_empty())?;
     let mut expr = decode_stored_expr(stored, Some(&scan.table)).ok()?;
+    super::walk_expr_mut(&mut expr, &mut Expr::remove_collate);
     use_scan_columns(&mut expr, scan).map(|()| expr)
 }
 

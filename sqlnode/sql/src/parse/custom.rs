@@ -44,7 +44,6 @@ pub(crate) enum SyntaxTree {
 const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP ACCESS METHOD",
     "DROP CAST",
-    "DROP COLLATION",
     "DROP CONVERSION",
     "DROP EVENT TRIGGER",
     "DROP EXTENSION",

@@ -190,7 +190,28 @@ fn parse_alter_action(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<Alter
         }
         (start..parser.index()).for_each(|_| parser.prev_token());
     }
-    Ok(AlterAction::Table(Box::new(parser.parse_alter_table_operation()?)))
+    let mut operation = parser.parse_alter_table_operation()?;
+    if let ast::AlterTableOperation::AlterColumn { op, .. } = &mut operation
+        && let ast::AlterColumnOperation::SetDataType { using: using @ None, .. } = op
+        && take_words(parser, "COLLATE")
+    {
+        let collation = parser.parse_object_name(false)?;
+        let value = take_words(parser, "USING").then(|| parser.parse_expr()).transpose()?;
+        *using = Some(ast::Expr::Collate { expr: Box::new(ast::Expr::Tuple(value.into_iter().collect())), collation });
+    }
+    Ok(AlterAction::Table(Box::new(operation)))
+}
+
+/// Returns the COLLATE and USING clauses of ALTER COLUMN TYPE. The syntax tree has no place for the first, so it is put
+/// around a row of at most one field, which no statement can spell.
+pub(crate) fn collate_and_using(using: Option<&ast::Expr>) -> (Option<&ast::ObjectName>, Option<&ast::Expr>) {
+    if let Some(ast::Expr::Collate { expr, collation }) = using
+        && let ast::Expr::Tuple(fields) = expr.as_ref()
+        && fields.len() <= 1
+    {
+        return (Some(collation), fields.first());
+    }
+    (None, using)
 }
 
 /// Consumes a clause about a column's storage or statistics, if one comes next.

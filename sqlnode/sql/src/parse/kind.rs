@@ -417,6 +417,8 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
         | Ast::CreateSequence { .. }
         | Ast::Comment { .. }
         | Ast::CreateExtension(_)
+        | Ast::CreateCollation(_)
+        | Ast::AlterCollation(_)
         | Ast::Truncate(_) => Kind::Ddl,
         Ast::Drop { object_type: ast::ObjectType::Role | ast::ObjectType::User, if_exists, names, .. } => {
             let names = names.iter().map(setting_name).collect::<Result<_>>()?;

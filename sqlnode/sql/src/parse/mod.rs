@@ -45,7 +45,9 @@ pub(crate) use access::{AccessStatement, Grant, PolicyAction, PolicyClauses, Tar
 pub use cursor::{DeclareCursor, FetchCursor, FetchDirection};
 pub(crate) use custom::SyntaxTree;
 pub(crate) use database::{DatabaseAction, DatabaseChange, DatabaseOption, DatabaseStatement};
-pub(crate) use definition::{Alter, AlterAction, CreateView, IdentityChange, ObjectKind, Refresh, RelationOption};
+pub(crate) use definition::{
+    Alter, AlterAction, CreateView, IdentityChange, ObjectKind, Refresh, RelationOption, collate_and_using,
+};
 use dialect::RockpoolDialect;
 pub(crate) use dialect::SequenceOption;
 use errors::{syntax_error, syntax_error_near};

@@ -119,6 +119,7 @@ impl Respeller {
             .or_else(|| self.replace_operator_call(rest))
             .or_else(|| self.replace_quantified_like(rest))
             .or_else(|| self.replace_variadic(rest))
+            .or_else(|| self.replace_collation_for(rest))
             .or_else(|| self.replace_frame_exclusion(rest))
             .or_else(|| self.flatten_grouping_sets(rest))
             .or_else(|| self.replace_grouping_quantifier(rest))
@@ -293,6 +294,12 @@ impl Respeller {
         let (length, operator) =
             operators.into_iter().find_map(|(phrase, operator)| Some((starts_with(rest, phrase)?, operator)))?;
         starts_with_quantifier(&rest[length..]).then(|| self.emit(rest[0].span, [operator]))?;
+        Some(length)
+    }
+
+    fn replace_collation_for(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let length = starts_with(rest, "COLLATION FOR").filter(|length| is_token(rest.get(*length), &Token::LParen))?;
+        self.emit(rest[0].span, [marker("pg_collation_for")]);
         Some(length)
     }
 

@@ -60,6 +60,7 @@ struct Mentions {
     cte_names: BTreeSet<String>,
     types: Vec<ast::DataType>,
     calls: Vec<ast::ObjectName>,
+    collations: Vec<ast::ObjectName>,
 }
 
 impl Visitor for Mentions {
@@ -119,6 +120,9 @@ impl Visitor for Mentions {
         if let ast::Expr::Cast { data_type, .. } | ast::Expr::TypedString(ast::TypedString { data_type, .. }) = expr {
             self.types.push(data_type.clone());
         }
+        if let ast::Expr::Collate { collation, .. } = expr {
+            self.collations.push(collation.clone());
+        }
         if let ast::Expr::CompoundIdentifier(parts) = expr
             && parts.len() > 2
         {
@@ -160,6 +164,9 @@ pub(crate) fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup:
             continue;
         }
         renderer.edit_type(&ty);
+    }
+    for name in std::mem::take(&mut renderer.mentions.collations) {
+        renderer.edit_collation(&name);
     }
     let text = replace_ranges(&text, renderer.edits);
     Ok(match has_names {
@@ -272,6 +279,13 @@ impl<'a> Renderer<'a> {
                 _ => {}
             }
         }
+        Some(())
+    }
+
+    fn edit_collation(&mut self, name: &ast::ObjectName) -> Option<()> {
+        let current = self.lookup.collation_name(*self.view.collations.get(&name_parts(name).ok()?)?)?;
+        let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
+        self.edits.push((range, current));
         Some(())
     }
 

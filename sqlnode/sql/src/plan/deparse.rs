@@ -219,6 +219,19 @@ impl Deparser<'_> {
         let is_name = name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_');
         let inner = |arg: &Expr| self.render_expr(arg, ParentKind::Nothing);
         match (name, args) {
+            (super::COLLATE_FUNCTION, [Expr::Constant(Value::Oid(id), _), value]) => {
+                let name = self.text.catalog.collation_name(*id).unwrap_or_else(|| id.to_string());
+                format!("({} COLLATE {name})", self.render_expr(value, ParentKind::Operator))
+            }
+            (_, [_, args @ ..]) if name.starts_with(super::COLLATED_PREFIX) => {
+                match (&name[super::COLLATED_PREFIX.len()..], args) {
+                    ("key", [value]) => self.render_expr(value, parent),
+                    (name @ ("least" | "greatest"), _) => {
+                        format!("{}({})", name.to_uppercase(), self.render_list(args))
+                    }
+                    (name, _) => self.render_call(name, args, parent),
+                }
+            }
             (_, [left, right]) if !is_name => self.render_operator(left, name, right, parent),
             (_, [right]) if !is_name => {
                 let text = format!("{name} {}", self.render_expr(right, ParentKind::Operator));

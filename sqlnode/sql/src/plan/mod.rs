@@ -8,6 +8,7 @@
 //! ```
 
 mod bounded_cost;
+mod collation;
 mod conversion;
 mod deparse;
 mod dml;
@@ -25,6 +26,7 @@ mod window;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub(crate) use collation::{COLLATE_FUNCTION, COLLATED_PREFIX};
 pub(crate) use conversion::Conversion;
 pub(crate) use deparse::{Deparser, deparse};
 pub(crate) use dml::{

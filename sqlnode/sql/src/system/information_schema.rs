@@ -20,6 +20,7 @@ pub(super) const TABLE_DEFINITIONS: &[TableDefinition] = &[
     ("views", views_rows),
     ("view_table_usage", view_table_usage),
     ("view_column_usage", view_column_usage),
+    ("collations", super::collations::standard_rows),
     ("columns", columns_rows),
     ("table_constraints", table_constraints),
     ("key_column_usage", key_column_usage),
@@ -215,6 +216,8 @@ struct ColumnRow<'a> {
     position: usize,
     default: Option<String>,
     generation: Option<String>,
+    /// The schema and name of the collation, unless it is the default.
+    collation: Option<[&'a str; 2]>,
     not_null: bool,
     identity: Option<(Identity, &'a Arc<Sequence>)>,
 }
@@ -233,7 +236,12 @@ impl ColumnRow<'_> {
             yes_or_no(!self.not_null),
         ];
         let fields = base.interval_fields().map(|_| base.to_string().replace("interval ", "").to_uppercase());
-        row.extend(name_and_lengths.into_iter().chain(precisions).chain([nullable_text(fields)]).chain(nulls(7)));
+        row.extend(name_and_lengths.into_iter().chain(precisions).chain([nullable_text(fields)]).chain(nulls(4)));
+        row.extend(
+            self.collation
+                .map_or([None; 3], |[schema, name]| [context.database, schema, name].map(Some))
+                .map(nullable_text),
+        );
         row.extend(if self.ty.is_domain() { type_name_columns(self.ty, context) } else { nulls(3).collect() });
         row.extend(type_name_columns(base, context));
         row.extend(nulls(4));
@@ -278,6 +286,10 @@ fn columns_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>
                     ty: &column.ty,
                     position,
                     default,
+                    collation: column
+                        .collation
+                        .and_then(|id| catalog.collation(id))
+                        .map(|it| [catalog.schema_of_collation(it), &it.name]),
                     generation: column
                         .generated
                         .as_ref()
@@ -293,8 +305,19 @@ fn columns_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>
         table.columns.iter().enumerate().map(move |(at, (name, ty))| {
             let (schema, table, position) = (table.schema, table.name, at + 1);
             let (default, identity) = (None, None);
-            ColumnRow { schema, table, name, ty, position, default, generation: None, not_null: false, identity }
-                .to_row(context)
+            ColumnRow {
+                schema,
+                table,
+                name,
+                ty,
+                position,
+                default,
+                generation: None,
+                collation: None,
+                not_null: false,
+                identity,
+            }
+            .to_row(context)
         })
     });
     Ok(ours.chain(system).collect())

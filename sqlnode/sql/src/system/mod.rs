@@ -22,6 +22,7 @@
 
 mod access;
 mod activity;
+mod collations;
 mod data;
 mod distributions;
 mod information_schema;
@@ -108,7 +109,7 @@ pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
     let ours = ours.chain(user_types::ROWS).chain(access::ROWS);
     let ours = ours.chain(partitions::ROWS).chain(routines::ROWS);
-    let ours = ours.chain(text_search::ROWS);
+    let ours = ours.chain(text_search::ROWS).chain(collations::ROWS);
     let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
     let standard: BTreeMap<&str, Rows> = information_schema::TABLE_DEFINITIONS
         .iter()

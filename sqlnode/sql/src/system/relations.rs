@@ -184,6 +184,7 @@ struct Attribute<'a> {
     number: usize,
     not_null: bool,
     has_default: bool,
+    collation: Option<u32>,
     generated: bool,
     identity: Option<Identity>,
     dropped: bool,
@@ -221,7 +222,7 @@ impl Attribute<'_> {
             boolean(self.dropped),
             boolean(true),
             int4(0),
-            oid(collation_oid(self.ty)),
+            oid(self.collation.unwrap_or_else(|| collation_oid(self.ty))),
             Value::Null,
             Value::Null,
             Value::Null,
@@ -242,6 +243,7 @@ fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
                     number,
                     not_null: column.not_null && !column.hidden,
                     has_default: shown_default(column).is_some(),
+                    collation: column.collation,
                     generated: column.generated.is_some() && !column.hidden,
                     identity: column.identity,
                     dropped: column.dropped || column.hidden,
@@ -288,6 +290,7 @@ fn simple_attribute<'a>(relation: u32, name: &'a str, ty: &'a Type, number: usiz
         number,
         not_null,
         has_default: false,
+        collation: None,
         generated: false,
         identity: None,
         dropped: false,
@@ -338,6 +341,9 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             .iter()
             .enumerate()
             .map(|(at, &column)| oid(super::operators::operator_class_oid(&table.columns[column].ty, &form(at))));
+        let collations = index.columns.iter().map(|&at| &table.columns[at]).enumerate().map(|(at, column)| {
+            oid(form(at).collation.or(column.collation).unwrap_or_else(|| collation_oid(&column.ty)))
+        });
         let options = (0..index.columns.len()).map(|at| {
             let form = form(at);
             Value::Int2(i16::from(form.descending) | i16::from(form.nulls_first) << 1)
@@ -359,7 +365,7 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             boolean(true),
             boolean(false),
             catalog_vector(Type::Int2, keys.collect()),
-            catalog_vector(Type::Oid, each(&|column| oid(collation_oid(&table.columns[column].ty)))),
+            catalog_vector(Type::Oid, collations.collect()),
             catalog_vector(Type::Oid, classes.collect()),
             catalog_vector(Type::Int2, options.collect()),
             index
@@ -377,6 +383,9 @@ fn pg_description(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |(id, column, comment): (u32, u32, &str)| {
         if column == 0 && catalog.user_type(id).is_some() {
             return vec![oid(id), oid(super::row::PG_TYPE_OID), int4(0), text(comment)];
+        }
+        if catalog.collations.contains_key(&id) {
+            return vec![oid(id), oid(super::row::PG_COLLATION_OID), int4(0), text(comment)];
         }
         if column == CONSTRAINT_COMMENT_COLUMN {
             return vec![oid(id), oid(PG_CONSTRAINT_OID), int4(0), text(comment)];

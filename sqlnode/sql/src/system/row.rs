@@ -17,8 +17,7 @@ pub(super) const HEAP_AM_OID: u32 = 2;
 /// The OID of the `btree` access method, reported for indexes.
 pub(super) const BTREE_AM_OID: u32 = 403;
 pub(super) const GIN_AM_OID: u32 = 2742;
-/// The OID of the `default` collation.
-pub(super) const DEFAULT_COLLATION_OID: u32 = 100;
+pub(super) const PG_COLLATION_OID: u32 = 3456;
 /// The OID of the `C` collation.
 pub(super) const C_COLLATION_OID: u32 = 950;
 /// The OID of the `pg_default` tablespace.
@@ -67,7 +66,7 @@ pub(super) fn collation_oid(ty: &Type) -> u32 {
     match ty.without_domain() {
         Type::Name => C_COLLATION_OID,
         Type::Array(element) => collation_oid(element),
-        ty if ty.is_text() && *ty != Type::Unknown => DEFAULT_COLLATION_OID,
+        ty if ty.is_text() && *ty != Type::Unknown => crate::catalog::DEFAULT_COLLATION_OID,
         _ => 0,
     }
 }

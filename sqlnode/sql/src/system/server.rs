@@ -8,8 +8,7 @@ use super::TableDefinition;
 use super::data::{self, data_lines, split_fields};
 use super::operators::type_support_function_oid;
 use super::row::{
-    C_COLLATION_OID, DEFAULT_COLLATION_OID, DEFAULT_TABLESPACE_OID, INTERNAL_EXTENSION_OID, ROOT_ROLE_OID, boolean,
-    char, collation_oid, int4, oid, text,
+    DEFAULT_TABLESPACE_OID, INTERNAL_EXTENSION_OID, ROOT_ROLE_OID, boolean, char, collation_oid, int4, oid, text,
 };
 use crate::catalog::{Catalog, DEFAULT_OWNER, Database, PUBLIC_SCHEMA_OID, Schema};
 use crate::session::Row;
@@ -28,7 +27,6 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_settings", settings_rows),
     ("pg_extension", pg_extension),
     ("pg_shadow", pg_shadow),
-    ("pg_collation", pg_collation),
     ("pg_tablespace", pg_tablespace),
     ("pg_language", pg_language),
 ];
@@ -338,15 +336,6 @@ fn pg_extension(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         vec![oid(id), text(name), oid(ROOT_ROLE_OID), oid(11), boolean(false), text("1.0"), Value::Null, Value::Null]
     };
     Ok(vec![row(13_563, "plpgsql"), row(INTERNAL_EXTENSION_OID, "rockpool")])
-}
-
-fn pg_collation(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let row = |id: u32, name: &str, provider: char| {
-        let mut row = vec![oid(id), text(name), oid(11), oid(ROOT_ROLE_OID), char(provider), boolean(true), int4(-1)];
-        row.extend([text("C"), text("C"), Value::Null, Value::Null]);
-        row
-    };
-    Ok(vec![row(DEFAULT_COLLATION_OID, "default", 'd'), row(C_COLLATION_OID, "C", 'c'), row(951, "POSIX", 'c')])
 }
 
 fn pg_tablespace(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

@@ -200,6 +200,9 @@ fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         found.add(relation(sequence.id), column(table, at), if identity.is_some() { 'i' } else { 'a' });
     }
     for table in catalog.tables_and_views() {
+        table
+            .declared_collations()
+            .for_each(|id| found.add(relation(table.id), (super::row::PG_COLLATION_OID, id, 0), 'n'));
         found.add_defaults(table);
         found.add_constraints(table);
     }

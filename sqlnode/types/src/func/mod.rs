@@ -23,6 +23,7 @@ mod backends;
 mod bits;
 mod bytes;
 mod catalog;
+mod collation;
 mod compare;
 mod convert;
 mod datetime;
@@ -66,6 +67,7 @@ mod unicode;
 mod zoned_time;
 
 pub use aggregate::stack_arrays;
+pub use collation::{COLLATION_VERSION, check_locale};
 pub use entry::{Accumulator, FunctionKind, Rows, Volatility};
 pub use outputs::record_outputs;
 pub use registry::{ResolvedFunction, Signature, all_functions, function_exists, function_kind, operator_exists};

@@ -78,6 +78,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             super::range::VERSION_7_FUNCTIONS,
             super::json_assign::FUNCTIONS,
             json_text::POPULATE_FUNCTIONS,
+            super::collation::VERSION_7_FUNCTIONS,
             headline::VERSION_7_FUNCTIONS,
             inspect::VERSION_7_FUNCTIONS,
             json_path::VERSION_7_FUNCTIONS,

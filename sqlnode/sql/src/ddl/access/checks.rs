@@ -28,6 +28,8 @@ impl<'a> Ddl<'a> {
             Ast::CreateTable(create) => {
                 create.partition_of.iter().try_for_each(|parent| self.require_control(self.named_relation(parent)?))
             }
+            Ast::Drop { object_type: ObjectType::Collation, .. }
+            | Ast::Comment { object_type: CommentObject::Collation, .. } => Ok(()),
             Ast::CreateIndex(create) => self.named_relation(&create.table_name)?.map_or(Ok(()), |table| {
                 authority.require_control(&table)?;
                 authority.require_on_schema(table.schema, Privileges::CREATE)

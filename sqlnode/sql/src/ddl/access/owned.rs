@@ -41,6 +41,9 @@ impl<'a> Ddl<'a> {
     }
 
     fn set_owner(&mut self, object: &Securable<'_>, owner: String) -> Result<()> {
+        if let Some(collation) = self.catalog.collations.get(&object.id) {
+            return self.writer.put_collation(&crate::catalog::Collation { owner, ..collation.clone() });
+        }
         if let Some(table) = self.catalog.table_by_id(object.id) {
             return self.writer.put_table(&Table { owner, ..Table::clone(table) });
         }
@@ -72,6 +75,9 @@ impl<'a> Ddl<'a> {
                 objects.push(other);
             }
             self.writer.drop_schema(schema.id)?;
+        }
+        for collation in objects.iter().filter_map(|it| self.catalog.collations.get(&it.id)) {
+            self.drop_unused_collation(collation, &|table| objects.iter().any(|it| it.id == table.id), cascade)?;
         }
         let tables: Vec<_> =
             objects.iter().filter_map(|it| Some(Table::clone(self.catalog.table_by_id(it.id)?))).collect();

@@ -109,6 +109,12 @@ impl Ddl<'_> {
         if strategy == PartitionStrategy::List && clause.key.len() > 1 {
             return fail(SqlState::INVALID_OBJECT_DEFINITION, "the key of a list partitioning has only one column");
         }
+        for (given, _) in clause.key.iter().filter(|_| strategy == PartitionStrategy::Range) {
+            let mut binder = self.binder();
+            if binder.bind_key_expr(given, table).is_ok_and(|key| binder.has_locale(&key)) {
+                return Err(SqlError::unsupported("range partitioning by a locale's collation"));
+            }
+        }
         let key = clause.key.iter().map(|element| self.bind_key_part(table, element)).collect::<Result<Vec<_>>>()?;
         match key.iter().find(|part| strategy == PartitionStrategy::Hash && !is_hashable(part.ty.without_domain())) {
             Some(part) => Err(SqlError::unsupported(format!("hash partitioning by type {}", part.ty))),
@@ -117,7 +123,7 @@ impl Ddl<'_> {
     }
 
     fn bind_key_part(&self, table: &Table, (given, class): &KeyElement) -> Result<PartitionKeyPart> {
-        let bound = self.binder().bind_key_expr(given, table)?;
+        let bound = self.binder().bind_key_expr(given, table)?.uncollated().clone();
         check_immutable(&bound, "partition key expression")?;
         let (expr, ty) = (self.store_expression(&bound)?, bound.ty());
         let read = expr.referenced_columns();
