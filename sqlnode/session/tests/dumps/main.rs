@@ -1,5 +1,6 @@
 //! Round trips with PostgreSQL's own `pg_dump`, `pg_restore` and `psql`, which must be on the path.
 
+mod collations;
 mod databases;
 mod partitions;
 mod privileges;

@@ -134,6 +134,8 @@ fn stored_uses_wait_for_cluster_version_7() {
     for sql in [
         "CREATE INDEX ON t USING gin (a)",
         "ALTER TABLE t ADD v tsvector",
+        "ALTER TABLE t ADD c text COLLATE \"de-x-icu\"",
+        "CREATE COLLATION bytes FROM \"C\"",
         "ALTER TABLE t ADD p jsonpath[]",
         "ALTER TABLE t ADD r int4range",
         "ALTER TABLE t ADD CHECK (j @? '$.a')",

@@ -129,6 +129,9 @@ impl Ddl<'_> {
             error.position = None;
             error
         })?;
+        if binder.collations.named.values().any(|id| self.catalog.collations.contains_key(id)) {
+            return Err(SqlError::unsupported("a user-defined collation in a policy"));
+        }
         if sources.len() == 1
             && let Ok(bound) = self.binder().bind_stored_expr(ast, Some(table), &Type::Bool)
             && !bound.any_subexpr(&|part| matches!(part, Expr::Subquery(_) | Expr::Sequence { .. }))
@@ -146,6 +149,7 @@ impl Ddl<'_> {
             query,
             names,
             sources,
+            collations: Default::default(),
             constants,
             check,
             updatable: false,
