@@ -10,10 +10,11 @@ use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
 use super::Binder;
-use crate::catalog::{Collation, DEFAULT_COLLATION_OID, FIRST_USER_OID, Table, TableColumn};
+use crate::catalog::{Catalog, Collation, DEFAULT_COLLATION_OID, FIRST_USER_OID, Table, TableColumn};
 use crate::name::name_parts;
 use crate::plan::{
-    AggregateCall, COLLATE_FUNCTION, COLLATED_PREFIX, ColumnId, CompareOp, Expr, OutputColumn, Plan, Position, SortKey,
+    AggregateCall, COLLATE_FUNCTION, COLLATED_PREFIX, ColumnId, CompareOp, Expr, Intrinsic, OutputColumn, Plan,
+    Position, SortKey,
 };
 
 /// An expression's collation, with where it comes from. A later variant overrides an earlier one.
@@ -30,11 +31,17 @@ enum Derivation {
 
 #[derive(Default)]
 pub(crate) struct Collations {
-    /// False until the statement meets a collation. Nothing is derived until then.
+    /// False until the catalog or the statement has a collation. Nothing is derived until then.
     is_used: bool,
     columns: BTreeMap<ColumnId, Derivation>,
     /// The collations that the statement's own text names, except the built-in ones that order by bytes.
     pub(crate) named: BTreeMap<Vec<String>, u32>,
+}
+
+impl Collations {
+    pub(super) fn new(catalog: &Catalog) -> Self {
+        Collations { is_used: catalog.has_collated_columns, ..Collations::default() }
+    }
 }
 
 /// Returns the type of the scalars in a value, and whether the value is an array.
@@ -162,10 +169,25 @@ impl<'a> Binder<'a> {
         self.collations.columns.get(id).copied().unwrap_or_default()
     }
 
+    /// Returns the collation of each field, if the type is that of a table's rows.
+    fn field_collations(&self, ty: &Type) -> impl Iterator<Item = Option<u32>> + use<'a> {
+        let table = self.catalog.table_by_id(ty.without_domain().oid());
+        table.into_iter().flat_map(|table| table.visible_columns()).map(|(_, column)| column.collation)
+    }
+
     fn derive(&self, expr: &Expr) -> Derivation {
         let ty = expr.ty();
         match expr {
             _ if !is_collatable(&ty) && !is_row(&ty) => Derivation::Default,
+            _ if self.field_collations(scalar_type(&ty).0).flatten().any(|id| self.language_tag(id).is_some()) => {
+                Derivation::Indeterminate
+            }
+            Expr::Intrinsic { op, args, .. }
+                if let (Intrinsic::Field(at), [row]) = (&**op, &args[..])
+                    && row.ty() != Type::Record =>
+            {
+                self.field_collations(&row.ty()).nth(*at).flatten().map_or(Derivation::Default, Derivation::Implicit)
+            }
             Expr::Column { id, .. } => self.derive_column(id),
             Expr::Subquery(query) => {
                 query.plan.output_columns().first().map(|id| self.derive_column(id)).unwrap_or_default()

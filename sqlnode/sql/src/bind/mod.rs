@@ -273,7 +273,7 @@ impl<'a> Binder<'a> {
             windows: window::WindowCalls::Refused("this clause"),
             grouping_calls: vec![],
             record_fields: Default::default(),
-            collations: Default::default(),
+            collations: collation::Collations::new(catalog),
             views: Default::default(),
             routines: Default::default(),
             once: CacheIdAllocator::default(),

@@ -523,6 +523,7 @@ pub(crate) struct Catalog {
     pub(crate) partitions: partitions::Partitions,
     /// The collations that are not built in.
     pub(crate) collations: BTreeMap<u32, Collation>,
+    pub(crate) has_collated_columns: bool,
     /// Comments, keyed by OID and column number (0 for the object itself).
     comments: BTreeMap<(u32, u32), String>,
     /// The catalog entries that are still stored in an earlier format.
@@ -545,6 +546,7 @@ impl Catalog {
         }
         catalog.schemas.extend(schemas.into_iter().map(|schema| (schema.name.clone(), schema)));
         for table in tables {
+            catalog.has_collated_columns |= table.columns.iter().any(|column| column.collation.is_some());
             let table = Arc::new(table);
             let key = |name: &str| (table.schema.clone(), name.to_string());
             for (at, index) in table.indexes.iter().enumerate() {

@@ -65,11 +65,8 @@ fn names_collation(stored: &StoredExpr, table: &Table, id: u32) -> bool {
 }
 
 fn uses_collation(table: &Table, id: u32) -> bool {
-    let columns = table.columns.iter().flat_map(|column| column.default.iter().chain(&column.generated));
-    let conditions =
-        table.checks.iter().map(|check| &check.condition).chain(table.indexes.iter().flat_map(|it| &it.predicate));
     table.declared_collations().any(|declared| declared == id)
-        || columns.chain(conditions).any(|stored| names_collation(stored, table, id))
+        || table.stored_expressions().into_iter().any(|stored| names_collation(stored, table, id))
         || table.job.as_ref().is_some_and(|job| uses_collation(&job.target, id))
 }
 
