@@ -301,7 +301,13 @@ impl<'a> Binder<'a> {
         let name = match &operation {
             _ if !self.collations.is_used => return Ok(operation),
             Expr::Compare { op, .. } => op.symbol(),
-            Expr::Call { function, .. } => function.name,
+            Expr::Call { function, .. } => match function.name {
+                "text_lt" => "<",
+                "text_le" => "<=",
+                "text_gt" => ">",
+                "text_ge" => ">=",
+                other => other,
+            },
             Expr::Extreme(is_greatest, ..) => {
                 if *is_greatest {
                     "greatest"

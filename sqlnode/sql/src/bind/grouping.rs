@@ -305,7 +305,8 @@ fn nested_rollup_or_cube(ast: &ast::Expr) -> Option<(bool, Vec<&[ast::Expr]>)> {
 
 /// Returns the value of `GROUPING(args)`: a bit for each argument, set if the row's grouping set leaves it out.
 fn grouping_value(args: &[Expr], grouping: &Grouping) -> Result<Expr> {
-    let position = |arg: &Expr| grouping.groups.iter().position(|(_, group)| group.is_structurally_equal(arg));
+    let position =
+        |arg: &Expr| grouping.groups.iter().position(|(_, group)| group.is_structurally_equal(arg.uncollated()));
     let Some(positions) = args.iter().map(position).collect::<Option<Vec<usize>>>() else {
         let message = "arguments to GROUPING must be grouping expressions of the associated query level";
         return Err(SqlError::new(SqlState::GROUPING_ERROR, message));

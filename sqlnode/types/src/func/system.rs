@@ -135,6 +135,7 @@ fn comment(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let oid = int_arg(&a[0]) as u32;
     let of = match catalog.schema_name(oid) {
         Some(_) => "pg_namespace",
+        None if catalog.collation_name(oid).is_some() => "pg_collation",
         None if catalog.user_type_name(oid).is_some()
             && catalog.relation_kind(oid) != Some(crate::context::RelationKind::Table) =>
         {

@@ -30,7 +30,9 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
         }
         let Some(was) = old.get(&object.id) else {
             require_create(&authority, object)?;
-            apply_defaults(object, &after, &mut access);
+            if !after.collations.contains_key(&object.id) {
+                apply_defaults(object, &after, &mut access);
+            }
             continue;
         };
         if was.name != object.name || schema_id(before, was) != schema_id(&after, object) {
