@@ -40,3 +40,17 @@ fn uses_that_would_ignore_a_locale_are_refused() {
     }
     assert_eq!(database.psql(["SELECT * FROM word ORDER BY word"]), "! 42P22\n");
 }
+
+#[test]
+fn only_its_owner_changes_a_collation() {
+    let database = Database::empty();
+    assert_eq!(
+        database.psql([super::privileges::ROLES_TABLE, "CREATE ROLE ann", "CREATE COLLATION own FROM \"C\""]),
+        ""
+    );
+    for sql in ["DROP COLLATION own", "ALTER COLLATION own OWNER TO ann", "CREATE COLLATION meta.other FROM own"] {
+        assert_eq!(database.psql(["SET ROLE ann", sql]), "! 42501\n", "{sql}");
+    }
+    let given = ["ALTER COLLATION own OWNER TO ann", "DROP ROLE ann", "DROP OWNED BY ann", "DROP ROLE ann"];
+    assert_eq!(database.psql(given), "! 2BP01\n");
+}

@@ -5,7 +5,7 @@
 
 use super::{Database, own_file, scratch_path};
 
-const ROLES_TABLE: &str = "CREATE TABLE system.roles (name text PRIMARY KEY, login bool, superuser bool)";
+pub(super) const ROLES_TABLE: &str = "CREATE TABLE system.roles (name text PRIMARY KEY, login bool, superuser bool)";
 const SAMPLE_ROLES: [&str; 4] = [ROLES_TABLE, "CREATE ROLE g_keeper", "CREATE ROLE g_clerk", "CREATE ROLE \"g staff\""];
 
 fn check_script(name: &str) {
