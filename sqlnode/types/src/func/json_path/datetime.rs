@@ -33,7 +33,8 @@ fn iso_template(text: &str) -> String {
         (true, false) => "YYYY-MM-DD ",
         (true, true) => "YYYY-MM-DD\"T\"",
     };
-    let zone = time.trim_end().split_once(['+', '-', ' ']);
+    // A space stands for a plus sign, so no minus sign may follow it.
+    let zone = time.trim_end().split_once(['+', '-', ' ']).filter(|(_, zone)| !zone.starts_with('-'));
     let zone = zone.map_or("", |(_, zone)| if zone.contains(':') { "TZH:TZM" } else { "TZH" });
     format!("{date}HH24:MI:SS{}{zone}", if time.contains('.') { ".US" } else { "" })
 }
