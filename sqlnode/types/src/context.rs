@@ -110,6 +110,10 @@ pub trait CatalogLookup {
     fn authorize_setting(&self, _name: &str, _value: &str, _store: Option<&dyn Store>) -> Result<()> {
         Ok(())
     }
+    /// Returns a collation's name, schema-qualified if the search path does not find it.
+    fn collation_name(&self, _oid: u32) -> Option<String> {
+        None
+    }
     /// Returns a view's query as SQL.
     fn view_definition(&self, _oid: u32) -> Option<String> {
         None
@@ -153,6 +157,10 @@ pub trait CatalogLookup {
     /// Calls a user-defined routine. `call` is a `func::RoutineCall`, whose types this module can't name.
     fn call_routine(&self, _call: &mut dyn std::any::Any, _store: Option<&dyn Store>) -> Result<()> {
         Err(SqlError::unsupported("calling a user-defined function here"))
+    }
+    /// Returns whether an index, or its 1-based column, has the named property, if that applies to it.
+    fn index_property(&self, _oid: u32, _column: Option<i32>, _name: &str) -> Option<bool> {
+        None
     }
     /// Returns a function's result type.
     fn function_result(&self, _oid: u32) -> Option<String> {

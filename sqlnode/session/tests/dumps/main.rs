@@ -1,9 +1,11 @@
 //! Round trips with PostgreSQL's own `pg_dump`, `pg_restore` and `psql`, which must be on the path.
 
+mod collations;
 mod databases;
 mod partitions;
 mod privileges;
 mod routines;
+mod search;
 mod server;
 mod user_types;
 

@@ -110,15 +110,18 @@ impl Respeller {
             return self
                 .bracket_frame_offset(rest)
                 .or_else(|| self.replace_field_star(rest))
-                .or_else(|| self.bracket_row_parameter(rest));
+                .or_else(|| self.bracket_row_parameter(rest))
+                .or_else(|| self.replace_triple_at(rest));
         }
         self.remove_only(rest)
             .or_else(|| self.remove_encrypted(rest))
             .or_else(|| self.quote_unreserved_name(rest))
+            .or_else(|| self.quote_normal_form(rest))
             .or_else(|| self.remove_table_star(rest))
             .or_else(|| self.replace_operator_call(rest))
             .or_else(|| self.replace_quantified_like(rest))
             .or_else(|| self.replace_variadic(rest))
+            .or_else(|| self.replace_collation_for(rest))
             .or_else(|| self.replace_frame_exclusion(rest))
             .or_else(|| self.flatten_grouping_sets(rest))
             .or_else(|| self.replace_grouping_quantifier(rest))
@@ -231,6 +234,25 @@ impl Respeller {
         Some(1)
     }
 
+    /// Replaces `@@@`, which the tokenizer splits, with its synonym `@@`.
+    fn replace_triple_at(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_split = rest[0].token == Token::AtAt
+            && is_token(rest.get(1), &Token::AtSign)
+            && rest[0].span.end == rest[1].span.start;
+        is_split.then(|| self.copy(&rest[0]) + 1)
+    }
+
+    /// Turns the keyword in `normalize(text, NFC)` into a string.
+    fn quote_normal_form(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let function = self.out.get(self.brackets.last()?.at?.checked_sub(1)?);
+        let is_last = is_word(function, "NORMALIZE")
+            && is_token(self.out.last(), &Token::Comma)
+            && is_token(rest.get(1), &Token::RParen);
+        let form = ["NFC", "NFD", "NFKC", "NFKD"].into_iter().find(|form| is_last && is_word(rest.first(), form))?;
+        self.emit(rest[0].span, [Token::SingleQuotedString(form.to_owned())]);
+        Some(1)
+    }
+
     /// Turns the star of `(row).*` into the name of a field.
     fn replace_field_star(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         let follows_row =
@@ -290,6 +312,12 @@ impl Respeller {
         let (length, operator) =
             operators.into_iter().find_map(|(phrase, operator)| Some((starts_with(rest, phrase)?, operator)))?;
         starts_with_quantifier(&rest[length..]).then(|| self.emit(rest[0].span, [operator]))?;
+        Some(length)
+    }
+
+    fn replace_collation_for(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let length = starts_with(rest, "COLLATION FOR").filter(|length| is_token(rest.get(*length), &Token::LParen))?;
+        self.emit(rest[0].span, [marker("pg_collation_for")]);
         Some(length)
     }
 

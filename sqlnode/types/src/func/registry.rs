@@ -79,12 +79,15 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             super::range::VERSION_7_FUNCTIONS,
             super::json_assign::FUNCTIONS,
             json_text::POPULATE_FUNCTIONS,
+            super::collation::VERSION_7_FUNCTIONS,
             headline::VERSION_7_FUNCTIONS,
             inspect::VERSION_7_FUNCTIONS,
             json_path::VERSION_7_FUNCTIONS,
             queries::VERSION_7_FUNCTIONS,
             rank::VERSION_7_FUNCTIONS,
             vectors::VERSION_7_FUNCTIONS,
+            super::information::VERSION_7_FUNCTIONS,
+            super::unicode::VERSION_7_FUNCTIONS,
         ],
     );
     for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {
