@@ -359,7 +359,7 @@ impl Ddl<'_> {
         {
             return Err(SqlError::unsupported("an ON UPDATE action for a reference to a generated column"));
         }
-        self.require_on_table(&parent, &parent_columns, rockpool_types::Privileges::REFERENCES)?;
+        self.require_on_table(parent, &parent_columns, rockpool_types::Privileges::REFERENCES)?;
         let parent_id = parent.id;
         let name = self.choose_constraint_name(table, name, &columns, "fkey")?;
         table.foreign_keys.push(ForeignKey {
