@@ -30,7 +30,7 @@ const LONG_STATEMENTS: &[&str] = &[
     "SELECT {irregular} SIMILAR TO '%a[ab]{9000}[^ab]'",
     "SELECT regexp_match({irregular}, '[^ab]([ab]{9000})(a)')",
     "SELECT substring({irregular} FROM '[^ab][ab]{9000}a')",
-    "SELECT repeat('a', 2000000) LIKE '%' || repeat('a', 1000000) || 'b'",
+    "SELECT repeat('a', 2000000) LIKE '%' || repeat('a', 1000000) || '_b'",
     "SELECT repeat('a', 2000000) ILIKE '%' || repeat('_', 1000000) || 'b'",
     "SELECT array_fill(1, ARRAY[500000]) && array_fill(2, ARRAY[500000])",
     "SELECT array_position(array_fill(1.0, ARRAY[900000]), 1 + 1e-16000)",
