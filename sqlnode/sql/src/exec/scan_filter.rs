@@ -7,6 +7,7 @@ use std::ops::RangeBounds;
 
 use rockpool_types::{Result, Value};
 
+use super::cancellable_sort::sort_cancellably;
 use super::cast_ranges::{ValueRange, matching_ranges};
 use super::eval::{Env, all_true, eval};
 use super::{Context, Frame};
@@ -101,7 +102,7 @@ impl<'a> ScanFilter<'a> {
             Expr::InList { expr, list } => {
                 let (slot, _) = self.column_operand(expr).filter(|(_, cast)| cast.conversion == Conversion::Same)?;
                 let mut values: Vec<Value> = list.iter().map(|item| self.constant(item)).collect::<Option<_>>()?;
-                values.sort();
+                sort_cancellably(&mut values, Value::cmp, &self.ctx.eval).ok()?;
                 Some(Test::InList(slot, values))
             }
             _ => None,
