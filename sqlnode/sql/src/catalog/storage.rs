@@ -254,7 +254,7 @@ pub(crate) fn require_no_job(table: &Table) -> Result<()> {
 pub(crate) struct CatalogWriter<'a> {
     store: &'a mut dyn Store,
     pub(super) catalog: &'a Catalog,
-    next_id: u32,
+    pub(crate) next_id: u32,
     /// The first thing written that needs cluster version 6.
     pub(crate) version_6_feature: Option<&'static str>,
     pub(crate) version_7_feature: Option<&'static str>,

@@ -93,7 +93,9 @@ impl Ddl<'_> {
     pub(super) fn drop_dependents_of_types(&mut self) -> Result<()> {
         while self.has_dangling_types {
             self.runtime.count_row_and_check_cancel()?;
-            let catalog = Catalog::read(self.writer.store())?;
+            let mut catalog = Catalog::read(self.writer.store())?;
+            // A round that drops a primary key allocates OIDs, which only this statement's writer records.
+            catalog.next_id = self.writer.next_id;
             let mut round = Ddl::new(&catalog, self.runtime, self.source, self.writer.store());
             round.mode = self.mode;
             // Attributes come last, because they can be dropped only from a type that nothing stores.
@@ -103,6 +105,9 @@ impl Ddl<'_> {
                 || round.repair_tables()?
                 || round.drop_broken_attributes()?;
             round.store_access_changes()?;
+            let next_id = round.writer.next_id;
+            drop(round);
+            self.writer.next_id = next_id;
         }
         Ok(())
     }
