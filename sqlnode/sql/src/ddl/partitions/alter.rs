@@ -7,6 +7,7 @@ use sqlparser::ast::{self, AlterColumnOperation as ColumnOp, AlterTableOperation
 
 use super::define::{check_may_be_member, check_unique_indexes};
 use super::{Changed, fail};
+use crate::access::Securable;
 use crate::catalog::{Index, Relation, Table};
 use crate::ddl::Ddl;
 use crate::exec;
@@ -61,7 +62,16 @@ impl Ddl<'_> {
         let only = self.source.extracted_clauses().follows_only(&alter.name);
         for action in &alter.actions {
             let (before, operation) = (table.clone(), operation_of(action));
-            operation.into_iter().try_for_each(|operation| self.check_keeps_keys(&table, operation))?;
+            if let Some(operation) = operation {
+                for member in self.catalog.partition_tree(table.id).into_iter().filter(|it| !only || it.id == table.id)
+                {
+                    self.authority().require_control(&Securable::table(member))?;
+                    self.check_keeps_keys(
+                        if member.id == table.id { &table } else { changed.get(&member.id).unwrap_or(member.as_ref()) },
+                        operation,
+                    )?;
+                }
+            }
             self.apply_table_action(&mut table, action)?;
             self.check_additions(&before, &table, only)?;
             match operation {
@@ -116,7 +126,6 @@ impl Ddl<'_> {
             let earlier = changed.remove(&stored.id).unwrap_or_else(|| Table::clone(stored));
             let mut table = earlier.clone();
             if let Some(operation) = operation {
-                self.check_keeps_keys(&table, operation)?;
                 self.apply_alter_operation(&mut table, operation)?;
             }
             self.follow_constraints(before, parent, &mut table)?;
