@@ -133,7 +133,8 @@ pub(crate) fn fuzz_parameter_values(input: &[u8]) -> bool {
         encode_text(value, &ty, &TextContext::utc());
         encode_binary(value, &ty, &mut Vec::new());
         let mut stored = Vec::new();
-        if !matches!(ty.element().unwrap_or(&ty), Type::Void | Type::Record) && encode_value(value, &mut stored).is_ok() {
+        if !matches!(ty.element().unwrap_or(&ty), Type::Void | Type::Record) && encode_value(value, &mut stored).is_ok()
+        {
             decode_value(&stored, &ty).expect("what was stored can be read");
         }
     }
