@@ -33,7 +33,7 @@ fn to_lines(rows: impl Iterator<Item = impl Display>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::analytics::tpch_queries::{QUERIES, query};
 
     #[test]
     fn every_parameter_is_replaced() {
