@@ -41,7 +41,8 @@ use tokio_util::task::TaskTracker;
 use crate::address::Network;
 use cpu_throttle::{CpuAccount, CpuThrottle};
 use handshake_queue::{HandshakePermit, HandshakeQueue};
-use policy::{AdmissionPolicy, CloseSignals, ConnectionId, ListenerFull};
+use pending::ConnectionId;
+use policy::{AdmissionPolicy, CloseSignals, ListenerFull};
 
 #[doc(hidden)]
 pub use crate::aliases::admission::*;

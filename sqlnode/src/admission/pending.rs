@@ -3,11 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::policy::ConnectionId;
 use crate::address::Network;
 
 /// When choosing a connection to evict, this many from a trusted address count as one from any other address.
 const TRUSTED_WEIGHT_DIVISOR: usize = 16;
+
+/// Identifies a connection. Ids increase in order of arrival.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct ConnectionId(pub(super) u64);
 
 #[derive(Debug, Default)]
 pub(super) struct PendingConnections {

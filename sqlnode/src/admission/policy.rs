@@ -21,12 +21,8 @@ use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
-use super::pending::PendingConnections;
+use super::pending::{ConnectionId, PendingConnections};
 use crate::address::Network;
-
-/// Identifies a connection. Ids increase in order of arrival.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct ConnectionId(u64);
 
 /// How long a connection is protected from eviction after its last response. Without this, idle clients would be
 /// evicted before clients that never read their responses.
