@@ -8,7 +8,7 @@ use sqlparser::ast;
 
 use super::Binder;
 use super::call::CallParts;
-use super::expr::not;
+use super::record::is_not_null;
 use crate::plan::{AggregateCall, Expr, Intrinsic, Position, Ranking, SortKey, WindowBuiltin};
 
 fn ordered_set_intrinsic(name: &str) -> Option<Intrinsic> {
@@ -102,7 +102,7 @@ impl Binder<'_> {
             args.push(self.coerce(fraction, &wanted, CastContext::Implicit, pos)?);
         }
         let value = self.coerce(key.expr.uncollated().clone(), &element, CastContext::Implicit, pos)?;
-        let filter = Expr::And(filter.into_iter().chain([not(Expr::IsNull(Box::new(value.clone())))]).collect());
+        let filter = Expr::And(filter.into_iter().chain([is_not_null(value.clone())]).collect());
         args.insert(0, self.collect_sorted(value, order, Some(filter), pos)?);
         Ok(Some(Expr::intrinsic(op, args, ty)))
     }

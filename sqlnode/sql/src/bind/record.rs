@@ -111,16 +111,11 @@ impl Binder<'_> {
 
     /// A row IS NOT NULL only if no field is NULL, so this is not the negation of IS NULL.
     pub(super) fn bind_is_not_null(&mut self, ast: &ast::Expr) -> Result<Expr> {
-        let is_not_null = |value: Expr| match value.ty() {
-            // The test does not look into a field that is itself a row.
-            ty if ty.fields().is_some() => not(Expr::Same(Box::new(value), Box::new(Expr::null(ty)))),
-            _ => not(Expr::IsNull(Box::new(value))),
-        };
         let value = self.bind_defaulting_to_text(ast)?;
         Ok(match self.expand_record(&value)? {
             Some(fields) if fields.is_empty() && value.ty() != Type::Record => is_not_null(value),
             Some(fields) => Expr::And(fields.into_iter().map(|(_, field)| is_not_null(field)).collect()),
-            None => is_not_null(value),
+            None => not(Expr::IsNull(Box::new(value))),
         })
     }
 
@@ -162,5 +157,13 @@ fn select_field(row: &Expr, at: usize, fields: &Fields) -> Expr {
     match row {
         Expr::Record(values, _) => values[at].clone(),
         _ => Expr::intrinsic(Intrinsic::Field(at), vec![row.clone()], fields[at].1.clone()),
+    }
+}
+
+/// Tests the value itself. Unlike IS NOT NULL, this does not look into the fields of a row.
+pub(super) fn is_not_null(value: Expr) -> Expr {
+    match value.ty() {
+        ty if ty == Type::Record || ty.fields().is_some() => not(Expr::Same(Box::new(value), Box::new(Expr::null(ty)))),
+        _ => not(Expr::IsNull(Box::new(value))),
     }
 }

@@ -32,7 +32,7 @@ pub use params::undecoded_param;
 pub(crate) use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};
 pub(crate) use roles::{check_switched_roles, is_role_setting};
 pub(crate) use routine_host::{RoutineHost, TriggerCall};
-pub(crate) use routine_text::{routine_signature, routine_type_name};
+pub(crate) use routine_text::routine_signature;
 pub(crate) use row_table::RowTable;
 pub use runtime::row_bytes;
 pub(crate) use runtime::{Context, Runtime, large_value_bytes, value_memory_bytes};

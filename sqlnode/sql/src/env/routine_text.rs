@@ -1,13 +1,13 @@
 //! Renders routines and triggers as SQL.
 
 use rockpool_types::func::Volatility;
-use rockpool_types::{CatalogLookup, RoutineText, Type, quote_identifier};
+use rockpool_types::{CatalogLookup, RoutineText, quote_identifier};
 
 use super::Definitions;
 use super::definition::render_column_list;
 use crate::catalog::{
-    Deferral, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions, RoutineType,
-    Trigger, TriggerEvent,
+    Deferral, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions, Trigger,
+    TriggerEvent, routine_type_name,
 };
 
 fn quote_literal(text: &str) -> String {
@@ -16,16 +16,6 @@ fn quote_literal(text: &str) -> String {
 
 fn join(items: impl Iterator<Item = String>, separator: &str) -> String {
     items.collect::<Vec<_>>().join(separator)
-}
-
-pub(crate) fn routine_type_name(ty: &RoutineType, names: &dyn CatalogLookup) -> String {
-    match ty {
-        RoutineType::Pseudo(pseudo) => pseudo.name.to_owned(),
-        RoutineType::Sql(Type::Char(None)) => "character".to_owned(),
-        RoutineType::Sql(ty) => {
-            ty.user_defined().and_then(|_| names.user_type_name(ty.oid())).unwrap_or_else(|| ty.to_string())
-        }
-    }
 }
 
 /// Returns `name(type,type)`.

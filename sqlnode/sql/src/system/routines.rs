@@ -10,9 +10,8 @@ use super::relations::schema_oid;
 use super::row::{boolean, catalog_vector, char, int2, int4, nullable_text, oid, text};
 use crate::catalog::{
     Catalog, Deferral, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineType, StoredExpr,
-    SupportFunction, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming,
+    SupportFunction, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming, routine_type_name,
 };
-use crate::env::routine_type_name;
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[("pg_trigger", pg_trigger)];

@@ -14,4 +14,4 @@ pub(crate) use routine::{
 };
 pub(crate) use storage::{deferred_trigger_prefix, depend_on_routines};
 pub(crate) use trigger::{BuiltInTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming};
-pub(crate) use types::{Polymorphism, RoutineType};
+pub(crate) use types::{Polymorphism, RoutineType, routine_type_name};

@@ -166,3 +166,13 @@ impl Polymorphism {
 fn example_type() -> Type {
     Type::derive((u32::MAX - 1, u32::MAX), "public", "anyelement", TypeKind::Enum(EnumLabels::new([])))
 }
+
+pub(crate) fn routine_type_name(ty: &RoutineType, names: &dyn rockpool_types::CatalogLookup) -> String {
+    match ty {
+        RoutineType::Pseudo(pseudo) => pseudo.name.to_owned(),
+        RoutineType::Sql(Type::Char(None)) => "character".to_owned(),
+        RoutineType::Sql(ty) => {
+            ty.user_defined().and_then(|_| names.user_type_name(ty.oid())).unwrap_or_else(|| ty.to_string())
+        }
+    }
+}

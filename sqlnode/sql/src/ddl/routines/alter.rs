@@ -5,9 +5,9 @@ use rockpool_types::{Privileges, Result, SqlError, SqlState};
 
 use super::create::{check_options, duplicate_routine_error, reject_internal_schema};
 use crate::access::Securable;
+use crate::catalog::routine_type_name;
 use crate::catalog::{Routine, RoutineKind};
 use crate::ddl::{Ddl, validate_new_identifier};
-use crate::env::routine_type_name;
 use crate::name::name_parts;
 use crate::parse::{RoutineChange, RoutineName, RoutineStatement};
 
