@@ -46,6 +46,9 @@ const CACHED_CATALOGS_MAX: usize = 8;
 const CACHED_PLANS_MAX: usize = 1_024;
 /// Plans are cached only for SQL texts up to this length.
 const PLAN_TEXT_BYTES_MAX: usize = 8 * 1024;
+/// A longer statement may have deep operator chains, so it is planned on a stack of its own.
+const SHALLOW_TEXT_BYTES_MAX: usize = 1_024;
+const DEEP_PLANNING_STACK_BYTES: usize = 16 << 20;
 /// Maximum total memory of cached plans.
 const PLANS_BYTES_MAX: usize = 64 << 20;
 
@@ -443,12 +446,15 @@ fn prepare_uncached(
     hints: &[Option<Type>],
     caches: Weak<DatabaseCaches>,
 ) -> Result<Prepared> {
-    prepare_with_catalog(statement, catalog, session, hints, None)
-        .map(|prepared| Prepared { caches, ..prepared })
-        .or_else(|error| {
-            depend_on_whole_catalog(store)?;
-            Err(error)
-        })
+    let stack_bytes = if statement.text().len() > SHALLOW_TEXT_BYTES_MAX { DEEP_PLANNING_STACK_BYTES } else { 0 };
+    stacker::maybe_grow(stack_bytes, DEEP_PLANNING_STACK_BYTES, || {
+        prepare_with_catalog(statement, catalog, session, hints, None)
+    })
+    .map(|prepared| Prepared { caches, ..prepared })
+    .or_else(|error| {
+        depend_on_whole_catalog(store)?;
+        Err(error)
+    })
 }
 
 fn prepare_with_catalog(

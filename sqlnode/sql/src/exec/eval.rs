@@ -14,6 +14,9 @@ use crate::session::{Row, lock_session_state};
 
 /// Maximum nesting depth of records. Each level doubles the quotes and backslashes in their text form.
 const RECORD_DEPTH_MAX: usize = 12;
+/// Operator chains nest calls over a thousand deep. With less stack than this left, a call moves to a new segment.
+const STACK_RESERVE_BYTES: usize = 512 << 10;
+const STACK_SEGMENT_BYTES: usize = 4 << 20;
 
 /// Checks that these values may be the fields of a record.
 pub(crate) fn check_record_depth(values: &[Value]) -> Result<()> {
@@ -121,7 +124,9 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         })?,
         Expr::Column { slot, .. } => env.value_at(*slot).cloned().ok_or_else(unresolved_slot_error)?,
         // As in PostgreSQL, errors caused by row values carry no position in the SQL text.
-        Expr::Call { function, args, .. } => eval_call(function, args, env, ctx)?,
+        Expr::Call { function, args, .. } => {
+            stacker::maybe_grow(STACK_RESERVE_BYTES, STACK_SEGMENT_BYTES, || eval_call(function, args, env, ctx))?
+        }
         Expr::Intrinsic { op, args, ty } => super::intrinsic::eval_intrinsic(op, args, ty, env, ctx)?,
         Expr::Compare { op, left, right } => {
             // Compare columns and constants by reference, without cloning them.
