@@ -3,6 +3,7 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
+use crate::datum::range::{Bound, Range, normalize, value_of_ranges};
 use crate::datum::{Interval, Json, Numeric, Type, Value};
 
 /// Returns the types that can be stored and indexed.
@@ -38,8 +39,17 @@ fn arbitrary_json() -> impl Strategy<Value = Json> {
     })
 }
 
+fn arbitrary_ranges(ty: Type) -> BoxedStrategy<Value> {
+    let bound = (arbitrary_value(ty.range_subtype().expect("a range type")), any::<bool>());
+    let range = (bound.clone(), bound).prop_map(|(lower, upper)| {
+        Range::new(Bound::lower(lower.0, lower.1), Bound::upper(upper.0, upper.1)).ok().flatten()
+    });
+    vec(range, 0..4).prop_map(move |all| value_of_ranges(&normalize(all.into_iter().flatten().collect()), &ty)).boxed()
+}
+
 fn arbitrary_value(ty: &Type) -> BoxedStrategy<Value> {
     let some = match ty {
+        ty if ty.range_subtype().is_some() => arbitrary_ranges(ty.clone()),
         Type::Bool => any::<bool>().prop_map(Value::Bool).boxed(),
         Type::CharByte => any::<u8>().prop_map(Value::CharByte).boxed(),
         Type::Int2 => any::<i16>().prop_map(Value::Int2).boxed(),

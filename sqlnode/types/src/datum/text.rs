@@ -575,6 +575,11 @@ mod tests {
                     // Printing a parsed value and parsing it again must give the same value.
                     let printed = encode_text(&value, &ty, &context);
                     let again = decode_text(&printed, &ty, &context);
+                    if ty == Type::Jsonpath {
+                        // A path keeps its source text, and has no equality.
+                        prop_assert_eq!(again.map(|path| encode_text(&path, &ty, &context)), Ok(printed));
+                        continue;
+                    }
                     prop_assert_eq!(again.as_ref(), Ok(&value), "{} {:?} {:?}", ty, text, printed);
                 }
             }

@@ -471,7 +471,7 @@ mod tests {
     fn backtracking_like_can_be_cancelled() {
         let set = true.into();
         let matched =
-            with_context(|context| like("aaa", "%ab", false, &EvalContext { cancel: Some(&set), ..*context }));
+            with_context(|context| like("aaa", "%a_b", false, &EvalContext { cancel: Some(&set), ..*context }));
         assert_eq!(matched.unwrap_err().state, SqlState::QUERY_CANCELED);
     }
 }
