@@ -262,3 +262,16 @@ fn damaged_member_of_a_larger_cluster_is_told_to_join_again() -> Result<()> {
     assert!(output.status.code() == Some(3) && text.contains("join again") && !text.contains("--local"), "{output:?}");
     Ok(())
 }
+
+/// RocksDB's static destructors abort the process if another thread still uses it. The planted one always does.
+#[test]
+fn a_refused_start_keeps_its_exit_status_by_running_no_static_destructor() -> Result<()> {
+    let root = tempfile::tempdir()?;
+    let source = "#include <stdlib.h>\n__attribute__((destructor)) static void planted(void) { abort(); }";
+    let library = rockpool_e2e::preload::build(root.path(), "destructor", source)?;
+    fs::write(root.path().join("rockpool.toml"), "no setting")?;
+    let mut node = std::process::Command::new(rockpool_e2e::process::binary("rockpool-node")?);
+    let output = node.args(["start", "--data"]).arg(root.path()).env("LD_PRELOAD", library).output()?;
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    Ok(())
+}
