@@ -3,17 +3,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rockpool_catalog::access::meta::{META_SCHEMA, is_internal_schema};
+use rockpool_catalog::access::{Authority, Requirement, check_requirements, denied_error};
+use rockpool_catalog::session::{Present, SessionInfo, SessionRoles, search_path};
+use rockpool_catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
+use rockpool_parser::SyntaxTree;
+use rockpool_parser::name::name_parts;
+use rockpool_plan::TableAccess;
+use rockpool_plan::env::check_switched_roles;
+use rockpool_plan::system::is_stored_superuser;
 use rockpool_types::{Privileges, Result, Store};
-
-use crate::access::meta::{META_SCHEMA, is_internal_schema};
-use crate::access::{Authority, Requirement, check_requirements, denied_error};
-use crate::catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
-use crate::env::check_switched_roles;
-use crate::name::name_parts;
-use crate::parse::SyntaxTree;
-use crate::plan::TableAccess;
-use crate::session::{Present, SessionInfo, SessionRoles, search_path};
-use crate::system::is_stored_superuser;
 
 /// The part of a session that decides which privileges a plan needs, and which policies it has.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

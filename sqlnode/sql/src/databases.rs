@@ -1,11 +1,11 @@
 //! What a server needs to know about databases, to open sessions in them and to maintain them.
 
+use rockpool_catalog::access::{Authority, Securable};
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{Database, is_empty};
 use rockpool_types::{DatabaseId, DatabaseStore, Privileges, Result, SqlError, SqlState, Store};
 
-use crate::access::{Authority, Securable};
-use crate::catalog::{Database, is_empty};
 use crate::prepare::Caches;
-use crate::session::SessionInfo;
 
 /// A database of the cluster.
 #[derive(Clone, Debug)]

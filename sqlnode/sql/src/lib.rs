@@ -41,68 +41,55 @@
 //!
 //! One deliberate difference from PostgreSQL is that text sorts bytewise.
 
-mod access;
 mod aliases;
 mod authorize;
-mod bind;
-mod catalog;
 mod compat;
-mod copy;
 mod databases;
 mod ddl;
-mod env;
-mod exec;
 mod jobs;
-mod name;
-mod optimize;
-mod parse;
-mod plan;
 mod prepare;
 mod role_change;
 mod routines;
-mod sequences;
-mod session;
 mod stored_table;
-mod system;
 
 pub use aliases::*;
-pub use catalog::{
-    FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_database_dropped, is_row_key, is_table_busy,
-    table_key_range, table_lock_mode, table_of_key,
-};
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
-pub use copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
 pub use databases::DatabaseInfo;
-pub use env::{row_bytes, undecoded_param};
 pub use jobs::{AutoAnalysis, WriteCounts};
 pub use jobs::{
     JobRunner, JobStep, Reclaimer, TemporarySchema, UnusedRanges, running_jobs, set_schema_change_mode,
     take_started_job,
 };
-pub use parse::{
-    DeclareCursor, Discard, FetchCursor, FetchDirection, Isolation, RoleAction, RoleSetting, RoleStatement, SetValue,
-    Statement, StatementKind, parse, parse_with_budget,
-};
-pub use plan::{Column, TableAccess};
 pub use prepare::use_privileges_of;
 pub use prepare::{
     Caches, Outcome, Prepared, check_deferred, execute, execute_with, execute_without_backfill, prepare,
     replan_if_stale, stored_role,
 };
 pub use prepare::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
-pub use role_change::RoleChange;
-pub use sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
-pub use session::CopyStep;
-pub use session::{
+pub use rockpool_catalog::sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
+pub use rockpool_catalog::session::CopyStep;
+pub use rockpool_catalog::session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,
     clear_deferred, count_session_output, has_deferred, truncate_session_output,
 };
+pub use rockpool_catalog::{
+    FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_database_dropped, is_row_key, is_table_busy,
+    table_key_range, table_lock_mode, table_of_key,
+};
+pub use rockpool_parser::copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
+pub use rockpool_parser::{
+    DeclareCursor, Discard, FetchCursor, FetchDirection, Isolation, RoleAction, RoleSetting, RoleStatement, SetValue,
+    Statement, StatementKind, parse, parse_with_budget,
+};
+pub use rockpool_plan::env::{row_bytes, undecoded_param};
+pub use rockpool_plan::{Column, TableAccess};
+pub use role_change::RoleChange;
 
+pub use rockpool_catalog::session::{Notification, SchemaChangeMode};
+pub use rockpool_plan::system::StoredRole;
 /// The types used in this crate's signatures. Use `rockpool-types` directly to parse and format values.
 pub use rockpool_types::{
     AdvisoryLockInfo, AdvisoryLocks, Direction, ErrorClass, ErrorFields, LockKey, LockMode, LockScope, Pair, Result,
     Role, Savepoint, Scan, SqlError, SqlState, Store, StoreError, Type, Value,
 };
-pub use session::{Notification, SchemaChangeMode};
 pub use stored_table::{StoredColumn, StoredRow, StoredTable, stored_tables};
-pub use system::StoredRole;

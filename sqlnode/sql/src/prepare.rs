@@ -13,32 +13,32 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Value};
-use sqlparser::ast::Statement as Ast;
-
-use crate::access::Requirement;
-use crate::authorize::{PlannedFor, authorize, capture_present, refreshing_session};
-use crate::bind::{Binder, RoutineUsage, Variables, has_analyze_option};
-use crate::catalog::{
-    Catalog, CatalogVersion, Relation, Sequence, TableLocks, depend_on_whole_catalog, dependency_keys, read_version,
-};
-use crate::catalog::{StatisticsCache, Table};
-use crate::compat;
-use crate::ddl;
-use crate::env::{Context, EmptyStore, Runtime, is_role_setting, name_resolver};
-use crate::exec;
-use crate::optimize::{Optimizer, Rules, enabled_rules};
-use crate::parse::{SetValue, Statement, StatementKind, SyntaxTree};
-use crate::plan::{
-    Change, Column, Expr, MainPlan, OutputColumn, RowCounts, SequenceCall, StatementPlan, TableAccess,
-    explain_statement,
-};
-use crate::sequences::{SequenceRequest, SequenceValues};
-use crate::session::{
+use rockpool_binder::{Binder, RoutineUsage, Variables, has_analyze_option};
+use rockpool_catalog::access::Requirement;
+use rockpool_catalog::sequences::{SequenceRequest, SequenceValues};
+use rockpool_catalog::session::{
     ChannelCommand, CommandTag, Row, RowSink, SessionInfo, count_session_output, lock_session_state,
     truncate_session_output,
 };
-use crate::system;
+use rockpool_catalog::{
+    Catalog, CatalogVersion, Relation, Sequence, TableLocks, depend_on_whole_catalog, dependency_keys, read_version,
+};
+use rockpool_catalog::{StatisticsCache, Table};
+use rockpool_executor as exec;
+use rockpool_executor::optimize::{Optimizer, Rules, enabled_rules};
+use rockpool_parser::{SetValue, Statement, StatementKind, SyntaxTree};
+use rockpool_plan::env::{Context, EmptyStore, Runtime, is_role_setting, name_resolver};
+use rockpool_plan::system;
+use rockpool_plan::{
+    Change, Column, Expr, MainPlan, OutputColumn, RowCounts, SequenceCall, StatementPlan, TableAccess,
+    explain_statement,
+};
+use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Value};
+use sqlparser::ast::Statement as Ast;
+
+use crate::authorize::{PlannedFor, authorize, capture_present, refreshing_session};
+use crate::compat;
+use crate::ddl;
 
 /// Maximum number of cached catalogs: the current one, plus the uncommitted ones of a few DDL transactions.
 const CACHED_CATALOGS_MAX: usize = 8;
@@ -95,7 +95,7 @@ impl PlanKey {
         PlanKey {
             text: text.to_string(),
             version: catalog.version,
-            search_path: crate::session::search_path(session),
+            search_path: rockpool_catalog::session::search_path(session),
             settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
             planned_for: PlannedFor::new(session),
             rules: enabled_rules(session),
@@ -465,7 +465,7 @@ fn prepare_with_catalog(
     variables: Option<Variables>,
 ) -> Result<Prepared> {
     let current = |ty: &Type| match ty.user_defined() {
-        Some(_) => catalog.current_type(ty, &crate::session::search_path(session)),
+        Some(_) => catalog.current_type(ty, &rockpool_catalog::session::search_path(session)),
         None => Ok(ty.clone()),
     };
     let hints = &hints.iter().map(|hint| hint.as_ref().map(current).transpose()).collect::<Result<Vec<_>>>()?;
@@ -492,7 +492,7 @@ fn prepare_with_catalog(
     });
     let mut reads: Vec<Vec<u8>> = dependency_keys(&catalog, tables).into_iter().collect();
     if names_user_type || params.iter().any(|ty| ty.user_defined().is_some()) {
-        reads.push(crate::catalog::TYPES_VERSION_KEY.to_vec());
+        reads.push(rockpool_catalog::TYPES_VERSION_KEY.to_vec());
     }
     // While the catalog has old-format entries, depend on all of it: nodes of the older release signal schema changes
     // only through the catalog version key.
@@ -745,7 +745,7 @@ fn execute_up_to_date_plan(
         return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
     prepared.check_privileges(store, session)?;
-    let params = &crate::env::decode_params(params, &prepared.params, &prepared.catalog, session)?;
+    let params = &rockpool_plan::env::decode_params(params, &prepared.params, &prepared.catalog, session)?;
     let runtime = Runtime::new(&prepared.catalog, session, params);
     if let Action::Nothing(tag) = prepared.action {
         return Ok(Outcome::Done(CommandTag::Command(tag)));

@@ -3,22 +3,24 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{DatabaseStore, Result, SqlError, SqlState, Store};
-use sqlparser::ast::{self, RoleOption, Statement as Ast};
-
-use crate::access::acl::mentions;
-use crate::access::membership::{add_member, has_open_access, is_predefined, reaches_superuser, remove_member};
-use crate::access::{Authority, Securable, denied_error};
-use crate::catalog::{
+use rockpool_catalog::access::acl::mentions;
+use rockpool_catalog::access::membership::{
+    add_member, has_open_access, is_predefined, reaches_superuser, remove_member,
+};
+use rockpool_catalog::access::{Authority, Securable, denied_error};
+use rockpool_catalog::session::{SessionInfo, send_notice};
+use rockpool_catalog::{
     AccessControl, Catalog, CatalogWriter, DEFAULT_OWNER, Membership, ObjectClass, REVOCATION_KEY,
     depend_on_whole_catalog, is_temporary_schema,
 };
-use crate::env::{Runtime, check_switched_roles};
-use crate::name::case_fold_ident;
-use crate::parse::{RoleAction, RoleSetting, RoleStatement, Statement, StatementKind, SyntaxTree};
+use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::{RoleAction, RoleSetting, RoleStatement, Statement, StatementKind, SyntaxTree};
+use rockpool_plan::env::{Runtime, check_switched_roles};
+use rockpool_plan::system::{is_stored_superuser, role_exists, undefined_role_error};
+use rockpool_types::{DatabaseStore, Result, SqlError, SqlState, Store};
+use sqlparser::ast::{self, RoleOption, Statement as Ast};
+
 use crate::prepare::Caches;
-use crate::session::{SessionInfo, send_notice};
-use crate::system::{is_stored_superuser, role_exists, undefined_role_error};
 
 /// Maximum number of dependent objects that an error lists.
 const LISTED_DEPENDENTS_MAX: usize = 100;

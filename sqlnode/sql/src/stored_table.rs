@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rockpool_catalog::{Table, TableColumn, decode_stored_row, index_prefix, is_temporary_schema};
 use rockpool_types::{Result, Store, TextContext, Type, TypeKind, Value, encode_text, quote_identifier};
 
-use crate::catalog::{Table, TableColumn, decode_stored_row, index_prefix, is_temporary_schema};
 use crate::compat::read_catalog;
 use crate::ddl::only_widens;
 

@@ -11,17 +11,17 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{
+    Catalog, Table, decode_stored_row, depend_on_whole_catalog, encode_stored_row, index_entry_key, index_prefix,
+};
+use rockpool_executor::eval_constant;
+use rockpool_plan::decode_stored_expr;
+use rockpool_plan::env::{Context, Runtime};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{DatabaseId, Direction, Result, Savepoint, Scan, SqlError, Store, StoreError, Value};
 
 use super::read_catalog;
-use crate::catalog::{
-    Catalog, Table, decode_stored_row, depend_on_whole_catalog, encode_stored_row, index_entry_key, index_prefix,
-};
-use crate::env::{Context, Runtime};
-use crate::exec::eval_constant;
-use crate::plan::decode_stored_expr;
-use crate::session::SessionInfo;
 
 const BACKFILL_MARKER_PREFIX: [u8; 2] = [1, 6];
 /// A backfill batch ends after this many bytes have been read and written.

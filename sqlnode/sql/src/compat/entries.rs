@@ -2,10 +2,9 @@
 //!
 //! Format 2 added index options, INCLUDE columns and deferrable constraints. Schemas and sequences never changed.
 
+use rockpool_catalog::{CATALOG_FORMAT_VERSION, Entry, Reader, Writer, write_expression};
+use rockpool_plan::encode_unbound_sql;
 use rockpool_types::Result;
-
-use crate::catalog::{CATALOG_FORMAT_VERSION, Entry, Reader, Writer, write_expression};
-use crate::plan::encode_unbound_sql;
 
 /// Returns true for the catalog formats that earlier releases wrote.
 pub(super) fn is_old_format(format: u8) -> bool {

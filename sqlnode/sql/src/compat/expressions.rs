@@ -5,17 +5,16 @@
 //! constant only if the result is the same in two very different sessions; otherwise the expression reads its literals
 //! when it runs.
 
+use rockpool_binder::Binder;
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{Catalog, StoredExpr, Table};
+use rockpool_parser::{PARSE_DEPTH_MAX, Source};
+use rockpool_plan::env::Runtime;
+use rockpool_plan::{encode_stored_expr, unbound_sql_text};
 use rockpool_types::{Result, SqlError, Type};
 use sqlparser::ast;
 use sqlparser::dialect::PostgreSqlDialect;
 use sqlparser::parser::Parser;
-
-use crate::bind::Binder;
-use crate::catalog::{Catalog, StoredExpr, Table};
-use crate::env::Runtime;
-use crate::parse::{PARSE_DEPTH_MAX, Source};
-use crate::plan::{encode_stored_expr, unbound_sql_text};
-use crate::session::SessionInfo;
 
 /// The second test session's clock. It differs from the first one's (zero) in year, month, day and time of day.
 const SECOND_SESSION_TIME_US: i64 = 1_234_567_890_123_456;

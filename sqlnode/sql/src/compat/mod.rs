@@ -15,14 +15,13 @@ mod tests;
 
 use std::collections::BTreeSet;
 
-use rockpool_types::{Result, SqlError, SqlState, Store};
-
-use crate::catalog::{
+pub use backfill::backfill;
+pub(crate) use backfill::run_deferring_backfill;
+use rockpool_catalog::{
     CATALOG_FORMAT_VERSION, Catalog, CatalogWriter, Entry, Table, VERSION_7_TABLE_FORMAT, depend_on_whole_catalog,
     scan_raw_entries,
 };
-pub use backfill::backfill;
-pub(crate) use backfill::run_deferring_backfill;
+use rockpool_types::{Result, SqlError, SqlState, Store};
 
 /// A migration transaction ends after rewriting this many bytes of catalog entries.
 const BATCH_BYTES: usize = 4 << 20;

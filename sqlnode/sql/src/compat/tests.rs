@@ -1,12 +1,12 @@
 //! Catalog migration tests. `tests/data/format1.hex` holds the keys and values that the first release stored for
 //! `tests/data/format1.sql`.
 
+use rockpool_catalog::{Deferral, IndexColumnOptions, Writer};
 use rockpool_stores::MemoryStore;
 use rockpool_types::{Direction, Pair, TextContext, encode_text};
 
 use super::backfill::backfill_batch;
 use super::*;
-use crate::catalog::{Deferral, IndexColumnOptions, Writer};
 use crate::{Caches, Row, SessionInfo, execute, execute_without_backfill, parse, prepare};
 
 /// 2024-01-01 00:00 UTC.

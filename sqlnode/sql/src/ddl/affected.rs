@@ -3,15 +3,13 @@
 //! Names are resolved exactly as the change will resolve them, with the same catalog and search path. Unresolved names
 //! are omitted, since the change will fail on them or skip them.
 
-use sqlparser::ast::{self, AlterTableOperation, ColumnOption, ObjectType, Statement as Ast, TableConstraint};
-
+use rockpool_catalog::session::{SessionInfo, search_path};
+use rockpool_catalog::{Catalog, Relation};
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
+use rockpool_plan::TableAccess;
 use rockpool_types::PG_CATALOG;
-
-use crate::catalog::{Catalog, Relation};
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
-use crate::plan::TableAccess;
-use crate::session::{SessionInfo, search_path};
+use sqlparser::ast::{self, AlterTableOperation, ColumnOption, ObjectType, Statement as Ast, TableConstraint};
 
 struct AccessCollector<'a> {
     catalog: &'a Catalog,

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_binder::Binder;
+use rockpool_catalog::sequences;
+use rockpool_catalog::session::Row;
+use rockpool_catalog::{ColumnConversion, Table, decode_stored_row, encode_stored_row, index_prefix};
+use rockpool_executor as exec;
+use rockpool_parser::name::case_fold_ident;
+use rockpool_plan::env::Context;
+use rockpool_plan::{CacheIdAllocator, Expr, Plan, RowChecks, decode_stored_expr, resolve_exprs};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{CastContext, Direction, Result, SqlError, SqlState, Store, Type, Value, cast};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
 
 use super::generated::{drop_unused_expressions, generated_from, reject_type_change};
 use super::{Ddl, validate_new_identifier};
-use crate::bind::Binder;
-use crate::catalog::{ColumnConversion, Table, decode_stored_row, encode_stored_row, index_prefix};
-use crate::env::Context;
-use crate::exec;
-use crate::name::case_fold_ident;
-use crate::plan::{CacheIdAllocator, Expr, Plan, RowChecks, decode_stored_expr, resolve_exprs};
-use crate::sequences;
-use crate::session::Row;
 
 /// Rows per batch when rewriting a table.
 const BATCH_ROWS: usize = 1_024;
@@ -98,7 +98,7 @@ impl Ddl<'_> {
                 let ty = self.binder().bind_type(data_type)?;
                 self.reject_type_change_under_view(table, at)?;
                 self.reject_type_change_under_policy(table, at)?;
-                let (collation, using) = crate::parse::collate_and_using(using.as_ref());
+                let (collation, using) = rockpool_parser::collate_and_using(using.as_ref());
                 self.change_collation(table, at, &ty, collation)?;
                 reject_type_change(table, at, &ty, using.is_some())?;
                 self.change_column_type(table, at, ty.clone(), using)?;
@@ -219,7 +219,7 @@ impl Ddl<'_> {
             Some(_) => Expr::null(column.ty.clone()),
             None => binder.default_value(table, at)?,
         };
-        crate::plan::resolve_column_slots(&mut Plan::single_empty_row(), &mut [&mut default], &mut binder.once)?;
+        rockpool_plan::resolve_column_slots(&mut Plan::single_empty_row(), &mut [&mut default], &mut binder.once)?;
         let mut last = None;
         let runtime = self.runtime;
         self.rewrite_rows(table, |store, key, bytes| {

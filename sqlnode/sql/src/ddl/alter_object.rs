@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::{FIRST_USER_OID, Relation, Schema, Sequence, Table, is_temporary_schema};
+use rockpool_executor as exec;
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::{Alter, AlterAction, ObjectKind};
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
 
 use super::table::check_storage_option;
 use super::view::{apply_view_options, require_updatable_for_check};
 use super::{Ddl, validate_new_identifier};
-use crate::catalog::{FIRST_USER_OID, Relation, Schema, Sequence, Table, is_temporary_schema};
-use crate::exec;
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::{Alter, AlterAction, ObjectKind};
 
 fn wrong_action_error(kind: &str, name: &str) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("this ALTER action cannot be performed on relation \"{name}\""))
@@ -160,7 +160,7 @@ impl Ddl<'_> {
     fn rename_schema(&mut self, schema: &mut Schema, name: String) -> Result<()> {
         self.check_new_schema_name(&name)?;
         for entry in self.catalog.user_types().filter(|entry| entry.schema == schema.name) {
-            self.writer.put_type(&crate::catalog::UserType { schema: name.clone(), ..entry.clone() })?;
+            self.writer.put_type(&rockpool_catalog::UserType { schema: name.clone(), ..entry.clone() })?;
         }
         for table in self.catalog.tables_and_views().filter(|table| table.schema == schema.name) {
             self.writer.put_table(&Table { schema: name.clone(), ..Table::clone(table) })?;
@@ -169,7 +169,7 @@ impl Ddl<'_> {
             self.writer.put_sequence_keeping_values(&Sequence { schema: name.clone(), ..Sequence::clone(sequence) })?;
         }
         for routine in self.catalog.routines.all().filter(|routine| routine.schema == schema.name) {
-            self.writer.put_routine(&crate::catalog::Routine { schema: name.clone(), ..routine.as_ref().clone() })?;
+            self.writer.put_routine(&rockpool_catalog::Routine { schema: name.clone(), ..routine.as_ref().clone() })?;
         }
         schema.name = name;
         Ok(())
@@ -195,7 +195,7 @@ impl Ddl<'_> {
         names: impl IntoIterator<Item = &'n String>,
     ) -> Result<String> {
         let to = case_fold_ident(to);
-        if is_temporary_schema(from) || is_temporary_schema(&to) || to == crate::catalog::TEMPORARY_ALIAS {
+        if is_temporary_schema(from) || is_temporary_schema(&to) || to == rockpool_catalog::TEMPORARY_ALIAS {
             let message = "cannot move objects into or out of temporary schemas";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::{Collation, DEFAULT_COLLATION_OID, FIRST_USER_OID, Schema, StoredExpr, Table, TableColumn};
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_plan::decode_stored_expr;
 use rockpool_types::func::{COLLATION_VERSION, check_locale};
 use rockpool_types::{Privileges, Result, SqlError, SqlState, TextContext, Type, Value, decode_text};
 use sqlparser::ast::{self, AlterCollationOperation, CreateCollationDefinition};
@@ -9,10 +13,6 @@ use sqlparser::ast::{self, AlterCollationOperation, CreateCollationDefinition};
 use super::drop::dependent_objects_error;
 use super::generated::generated_from;
 use super::{Ddl, validate_new_identifier};
-use crate::access::Securable;
-use crate::catalog::{Collation, DEFAULT_COLLATION_OID, FIRST_USER_OID, Schema, StoredExpr, Table, TableColumn};
-use crate::name::{case_fold_ident, name_parts};
-use crate::plan::decode_stored_expr;
 
 const OPTIONS: [&str; 6] = ["deterministic", "lc_collate", "lc_ctype", "locale", "provider", "version"];
 
@@ -103,7 +103,7 @@ impl Ddl<'_> {
         if self.catalog.collation_named(schema, name).is_some() {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("collation \"{name}\" already exists")));
         }
-        let found = self.catalog.schema(schema).filter(|_| !crate::catalog::is_temporary_schema(schema));
+        let found = self.catalog.schema(schema).filter(|_| !rockpool_catalog::is_temporary_schema(schema));
         found.map(|schema| schema.id).ok_or_else(|| SqlError::unsupported("a temporary collation"))
     }
 

@@ -1,11 +1,11 @@
 //! Executes COMMENT.
 
+use rockpool_catalog::{CONSTRAINT_COMMENT_COLUMN, Relation};
+use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::Ddl;
-use crate::catalog::{CONSTRAINT_COMMENT_COLUMN, Relation};
-use crate::name::{case_fold_ident, name_parts};
 
 impl Ddl<'_> {
     pub(super) fn set_comment(

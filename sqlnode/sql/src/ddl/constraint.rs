@@ -1,15 +1,15 @@
 //! Adds column and table constraints: PRIMARY KEY, UNIQUE, CHECK and FOREIGN KEY.
 
+use rockpool_binder::Binder;
+use rockpool_catalog::{
+    Check, Deferral, ForeignKey, Index, OnCommit, ReferentialAction, Relation, StoredExpr, Table, TableColumn,
+    is_temporary_schema,
+};
+use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, ColumnOption, Spanned, TableConstraint};
 
 use super::Ddl;
-use crate::bind::Binder;
-use crate::catalog::{
-    Check, Deferral, ForeignKey, Index, OnCommit, ReferentialAction, Relation, StoredExpr, Table, TableColumn,
-    is_temporary_schema,
-};
-use crate::name::{case_fold_ident, name_parts};
 
 impl Ddl<'_> {
     pub(super) fn add_column_constraints(&mut self, table: &mut Table, def: &ast::ColumnDef) -> Result<()> {
@@ -147,7 +147,7 @@ impl Ddl<'_> {
             .collect();
         match given {
             Some(name) => {
-                crate::catalog::check_identifier_length(&name)?;
+                rockpool_catalog::check_identifier_length(&name)?;
                 if taken.contains(&name) {
                     let message = format!("constraint \"{name}\" for relation \"{}\" already exists", table.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));

@@ -3,6 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rockpool_catalog::access::{Securable, denied_error};
+use rockpool_catalog::session::CommandTag;
+use rockpool_catalog::{DEFAULT_TEMPLATE, Database, Databases, depend_on_whole_catalog, main_database};
+use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::{DatabaseAction, DatabaseChange, DatabaseOption, DatabaseStatement};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{BackendSignal, DatabaseId, DatabaseStore, Direction, Pair, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{Ident, Owner};
@@ -11,11 +16,6 @@ use super::database_options::{
     apply_options, change_setting, check_size, option_value, setting_text, warn_about_locale,
 };
 use super::{Ddl, validate_new_identifier};
-use crate::access::{Securable, denied_error};
-use crate::catalog::{DEFAULT_TEMPLATE, Database, Databases, depend_on_whole_catalog, main_database};
-use crate::name::case_fold_ident;
-use crate::parse::{DatabaseAction, DatabaseChange, DatabaseOption, DatabaseStatement};
-use crate::session::CommandTag;
 
 /// How often, and at which interval, a statement looks whether a database's sessions have ended.
 const SESSION_POLLS_MAX: u32 = 100;
@@ -105,7 +105,7 @@ impl<'a> Ddl<'a> {
         refuse_main(template, "copying")?;
         database.name = self.free_database_name(name)?;
         database.id = databases.allocate_id()?;
-        if !crate::catalog::is_empty(&DatabaseStore::read_only(self.writer.store(), template.id))? {
+        if !rockpool_catalog::is_empty(&DatabaseStore::read_only(self.writer.store(), template.id))? {
             self.wait_until_unused(template, false)?;
         }
         for area in DatabaseId::AREAS {

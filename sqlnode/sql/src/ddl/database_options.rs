@@ -2,12 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::Database;
+use rockpool_catalog::session::{SessionInfo, send_notice};
+use rockpool_parser::{DatabaseOption, SetValue};
+use rockpool_plan::env::is_role_setting;
 use rockpool_types::{Result, SqlError, SqlState, quote_identifier};
-
-use crate::catalog::Database;
-use crate::env::is_role_setting;
-use crate::parse::{DatabaseOption, SetValue};
-use crate::session::{SessionInfo, send_notice};
 
 /// Maximum size of a database's settings and comment. The catalog of every database holds a copy.
 const TEXT_BYTES_MAX: usize = 16 << 10;

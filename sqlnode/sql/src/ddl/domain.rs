@@ -1,15 +1,15 @@
 //! Defines and changes the default and the constraints of domains.
 
+use rockpool_catalog::{Check, Domain, StoredExpr, Table, TypeDefinition, require_no_job};
+use rockpool_executor as exec;
+use rockpool_parser::DomainChange;
+use rockpool_parser::name::case_fold_ident;
+use rockpool_plan::decode_stored_expr;
+use rockpool_plan::env::Context;
 use rockpool_types::{Result, SqlError, SqlState, Value};
 use sqlparser::ast;
 
 use super::{Ddl, validate_new_identifier};
-use crate::catalog::{Check, Domain, StoredExpr, Table, TypeDefinition, require_no_job};
-use crate::env::Context;
-use crate::exec;
-use crate::name::case_fold_ident;
-use crate::parse::DomainChange;
-use crate::plan::decode_stored_expr;
 
 pub(super) fn check_position(domain: &Domain, domain_name: &str, name: &ast::Ident) -> Result<usize> {
     let name = case_fold_ident(name);

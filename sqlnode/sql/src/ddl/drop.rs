@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rockpool_catalog::{Relation, Schema, Sequence, Table, TableColumn, is_temporary_schema, table_busy_error};
+use rockpool_parser::name::name_parts;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ObjectType};
 
 use super::Ddl;
-use crate::catalog::{Relation, Schema, Sequence, Table, TableColumn, is_temporary_schema, table_busy_error};
-use crate::name::name_parts;
 
 /// Builds the error for dropping an object that others depend on.
 pub(super) fn dependent_objects_error(noun: &str, name: &str, detail: String) -> SqlError {
@@ -245,7 +245,7 @@ impl Ddl<'_> {
             let message = format!("schema \"{shown}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message).at(self.name_position(name)));
         };
-        if schema.id < crate::catalog::FIRST_USER_OID || is_temporary_schema(&shown) {
+        if schema.id < rockpool_catalog::FIRST_USER_OID || is_temporary_schema(&shown) {
             let message = format!("schema \"{shown}\" is required by the system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }

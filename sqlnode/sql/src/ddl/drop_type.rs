@@ -4,14 +4,14 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::{Catalog, StoredExpr, Table, TableColumn, TypeDefinition, UserType, View, is_dangling};
+use rockpool_parser::TypeStatement;
 use rockpool_types::{Result, SqlState, Type};
 use sqlparser::ast;
 
 use super::Ddl;
 use super::drop::dependent_objects_error;
 use super::generated::drop_unused_expressions;
-use crate::catalog::{Catalog, StoredExpr, Table, TableColumn, TypeDefinition, UserType, View, is_dangling};
-use crate::parse::TypeStatement;
 
 fn is_broken(catalog: &Catalog, expression: &StoredExpr) -> bool {
     expression.user_types().iter().any(is_dangling)

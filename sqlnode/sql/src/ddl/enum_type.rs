@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::{EnumLabel, NAME_BYTES_MAX, TypeDefinition};
+use rockpool_parser::{EnumChange, tokenize};
 use rockpool_types::{EnumLabels, Result, SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 use super::Ddl;
-use crate::catalog::{EnumLabel, NAME_BYTES_MAX, TypeDefinition};
-use crate::parse::{EnumChange, tokenize};
 
 const LABELS_MAX: usize = 10_000;
 

@@ -2,17 +2,17 @@
 //!
 //! An indexed expression is stored in a hidden generated column, so the index itself is an ordinary one.
 
+use rockpool_catalog::{ColumnConversion, Table, TableColumn, decode_stored_row, encode_stored_row};
+use rockpool_executor as exec;
+use rockpool_parser::name::case_fold_ident;
+use rockpool_plan::env::Context;
+use rockpool_plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolve_exprs};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, ColumnOption};
 
 use super::Ddl;
 use super::alter::contains_nulls_error;
 use super::table::check_new_column;
-use crate::catalog::{ColumnConversion, Table, TableColumn, decode_stored_row, encode_stored_row};
-use crate::env::Context;
-use crate::exec;
-use crate::name::case_fold_ident;
-use crate::plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolve_exprs};
 
 fn invalid_definition_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)

@@ -1,13 +1,13 @@
 //! Adds, changes and drops the identity of an existing column.
 
+use rockpool_catalog::{Sequence, Table};
+use rockpool_parser::IdentityChange;
+use rockpool_parser::name::case_fold_ident;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::Ddl;
 use super::sequence::plain_options;
-use crate::catalog::{Sequence, Table};
-use crate::name::case_fold_ident;
-use crate::parse::IdentityChange;
 
 impl Ddl<'_> {
     pub(super) fn alter_identity(
@@ -71,12 +71,12 @@ impl Ddl<'_> {
 
     /// Checks the name in a SEQUENCE NAME option.
     fn identity_sequence_name(&self, table: &Table, name: &ast::ObjectName) -> Result<String> {
-        let parts = crate::name::name_parts(name)?;
+        let parts = rockpool_parser::name::name_parts(name)?;
         let (schema, name) = match parts.as_slice() {
             [name] => (table.schema.clone(), name.clone()),
             parts => self.catalog.resolve_new_name(parts, &self.path)?,
         };
-        crate::catalog::check_identifier_length(&name)?;
+        rockpool_catalog::check_identifier_length(&name)?;
         super::sequence::require_same_schema(&schema, table)?;
         self.require_free_name(&schema, &name)?;
         match self.created_sequences.iter().any(|sequence| sequence.name == name) {

@@ -1,19 +1,19 @@
 //! Executes CREATE INDEX and DROP INDEX, and builds indexes over existing rows.
 
+use rockpool_binder::Binder;
+use rockpool_catalog::session::Row;
+use rockpool_catalog::{
+    Deferral, Index, IndexColumnOptions, Relation, StoredExpr, Table, decode_stored_row, index_entry_key, index_prefix,
+};
+use rockpool_executor as exec;
+use rockpool_parser::name::name_parts;
+use rockpool_plan::RowChecks;
+use rockpool_plan::env::Context;
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{Direction, Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::Ddl;
-use crate::bind::Binder;
-use crate::catalog::{
-    Deferral, Index, IndexColumnOptions, Relation, StoredExpr, Table, decode_stored_row, index_entry_key, index_prefix,
-};
-use crate::env::Context;
-use crate::exec;
-use crate::name::name_parts;
-use crate::plan::RowChecks;
-use crate::session::Row;
 
 /// Rows per batch when building an index.
 const BACKFILL_BATCH_ROWS: usize = 1_024;
@@ -98,7 +98,7 @@ impl Ddl<'_> {
                 let Some(name) = parts.last().cloned() else {
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, "an index needs a name"));
                 };
-                crate::catalog::check_identifier_length(&name)?;
+                rockpool_catalog::check_identifier_length(&name)?;
                 if self.catalog.relation(&table.schema, &name).is_some() {
                     if create.if_not_exists {
                         self.notice_already_exists(&name);
@@ -149,7 +149,8 @@ impl Ddl<'_> {
                 self.index_column_position(table, inner)
             }
             ast::Expr::Identifier(ident) => {
-                let (name, place) = (crate::name::case_fold_ident(ident), self.source.char_position(ident.span.start));
+                let (name, place) =
+                    (rockpool_parser::name::case_fold_ident(ident), self.source.char_position(ident.span.start));
                 table.column_position(&name).ok_or_else(|| {
                     SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")).at(place)
                 })
@@ -225,7 +226,7 @@ impl Ddl<'_> {
         let [.., bare] = parts.as_slice() else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "an operator class needs a name"));
         };
-        let Some(class) = crate::system::operator_class(bare) else {
+        let Some(class) = rockpool_plan::system::operator_class(bare) else {
             let message = format!("operator class \"{bare}\" does not exist for access method \"btree\"");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(self.name_position(name)));
         };

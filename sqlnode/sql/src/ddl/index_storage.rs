@@ -3,12 +3,12 @@
 //! From cluster version 4 no key is deleted. An index is emptied by giving it a new OID, and the keys under an OID that
 //! has left the catalog are found by the [`Reclaimer`](crate::Reclaimer).
 
+use rockpool_catalog::session::{SchemaChangeMode, lock_session_state};
+use rockpool_catalog::{Table, index_prefix};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{Direction, Result};
 
 use super::Ddl;
-use crate::catalog::{Table, index_prefix};
-use crate::session::{SchemaChangeMode, lock_session_state};
 
 /// The number of keys that are read and then deleted at a time.
 const DELETE_BATCH_KEYS: usize = 4_096;

@@ -1,11 +1,11 @@
 //! Checks the definition of an inverted (GIN) index.
 
+use rockpool_catalog::{INVERTED_CLASSES, IndexColumnOptions, Table};
+use rockpool_parser::name::name_parts;
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::Ddl;
-use crate::catalog::{INVERTED_CLASSES, IndexColumnOptions, Table};
-use crate::name::name_parts;
 
 /// Returns the options of a key column, given its type and the operator class that it names.
 fn options_for(ty: &Type, class: Option<&str>) -> Result<IndexColumnOptions> {

@@ -2,16 +2,16 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::session::{SchemaChangeMode, lock_session_state};
+use rockpool_catalog::{
+    Catalog, CatalogWriter, Deferral, ForeignKey, Index, JobPhase, JobProgress, JobSession, ReferentialAction,
+    Relation, Sequence, Table, TableJob, index_prefix,
+};
+use rockpool_plan::env::Runtime;
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{Result, SqlError, SqlState};
 
 use super::Ddl;
-use crate::catalog::{
-    Catalog, CatalogWriter, Deferral, ForeignKey, Index, JobPhase, JobProgress, JobSession, ReferentialAction,
-    Relation, Sequence, Table, TableJob, index_prefix,
-};
-use crate::env::Runtime;
-use crate::session::{SchemaChangeMode, lock_session_state};
 
 /// A table counts as large from this many bytes of rows, however few they are.
 const JOB_BYTES_MIN: usize = 1 << 20;
@@ -25,10 +25,10 @@ impl Ddl<'_> {
         command: &'static str,
         change: impl Fn(&mut Self, &mut Table) -> Result<()>,
     ) -> Result<()> {
-        crate::catalog::require_no_job(table)?;
+        rockpool_catalog::require_no_job(table)?;
         if self.wants_job(table)? {
             let savepoint = self.writer.store().savepoint();
-            let output = crate::session::count_session_output(self.runtime.session);
+            let output = rockpool_catalog::session::count_session_output(self.runtime.session);
             let mut target = table.clone();
             self.row_work = Some(Default::default());
             change(self, &mut target)?;
@@ -44,7 +44,7 @@ impl Ddl<'_> {
                 return Ok(());
             }
             self.writer.store().rollback_to(savepoint);
-            crate::session::truncate_session_output(self.runtime.session, output);
+            rockpool_catalog::session::truncate_session_output(self.runtime.session, output);
             self.created_sequences.clear();
         }
         let mut changed = table.clone();
@@ -58,12 +58,12 @@ impl Ddl<'_> {
         // A job acts as if its role had logged in, which must not give its functions open access.
         let authority = self.authority();
         let gains_access = !authority.has_open_access
-            && crate::access::membership::has_open_access(&self.catalog.access, authority.role);
+            && rockpool_catalog::access::membership::has_open_access(&self.catalog.access, authority.role);
         if gains_access && !authority.is_superuser && !self.catalog.routines.is_empty() {
             return Ok(false);
         }
         // No other session writes to a temporary table.
-        if crate::catalog::is_temporary_schema(&table.schema) {
+        if rockpool_catalog::is_temporary_schema(&table.schema) {
             return Ok(false);
         }
         let prefix = index_prefix(table.id, table.primary_index().id);

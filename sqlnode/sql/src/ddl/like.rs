@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use rockpool_catalog::{CONSTRAINT_COMMENT_COLUMN, Check, Index, Relation, Sequence, Table, TableColumn};
+use rockpool_parser::LIKE_MARKER;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, SequenceOptions};
 
 use super::Ddl;
 use super::table::check_new_column;
-use crate::catalog::{CONSTRAINT_COMMENT_COLUMN, Check, Index, Relation, Sequence, Table, TableColumn};
-use crate::parse::LIKE_MARKER;
 
 const OPTIONS: [&str; 9] =
     ["comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"];

@@ -51,13 +51,15 @@ pub(crate) use temporary::{drop_temporary_schema, run_commit_actions};
 use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};
 
-use crate::bind::Binder;
-use crate::catalog::{Catalog, CatalogWriter, Relation, Schema, Sequence, StoredExpr, Table, check_identifier_length};
-use crate::env::Runtime;
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::{Source, Statement, SyntaxTree};
-use crate::plan::{Expr, encode_stored_expr};
-use crate::session::{CommandTag, SchemaChangeMode, lock_session_state, search_path, send_notice};
+use rockpool_binder::Binder;
+use rockpool_catalog::session::{CommandTag, SchemaChangeMode, lock_session_state, search_path, send_notice};
+use rockpool_catalog::{
+    Catalog, CatalogWriter, Relation, Schema, Sequence, StoredExpr, Table, check_identifier_length,
+};
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::{Source, Statement, SyntaxTree};
+use rockpool_plan::env::Runtime;
+use rockpool_plan::{Expr, encode_stored_expr};
 use row_work::RowWork;
 
 /// The execution state of one DDL statement.
@@ -68,7 +70,7 @@ pub(super) struct Ddl<'a> {
     path: Vec<String>,
     writer: CatalogWriter<'a>,
     /// Set once the statement changes access control.
-    access: Option<crate::catalog::AccessControl>,
+    access: Option<rockpool_catalog::AccessControl>,
     /// True if a role may have lost a privilege.
     has_revoked: bool,
     /// Sequences that this statement created for serial and identity columns.
@@ -86,7 +88,7 @@ pub(super) struct Ddl<'a> {
 
 pub(crate) fn run(
     statement: &Statement,
-    variables: Option<&crate::bind::Variables>,
+    variables: Option<&rockpool_binder::Variables>,
     catalog: &Arc<Catalog>,
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
@@ -419,7 +421,7 @@ impl<'a> Ddl<'a> {
     /// Makes removing all of a table's rows count as a write to it, although no row's key is written.
     fn respect_table_locks(&mut self, table: &Table) -> Result<()> {
         match self.runtime.session.has_table_locks() {
-            true => crate::catalog::mark_table_written(table.id, self.writer.store()),
+            true => rockpool_catalog::mark_table_written(table.id, self.writer.store()),
             false => Ok(()),
         }
     }
@@ -466,7 +468,7 @@ impl<'a> Ddl<'a> {
             .filter(|it| !is_covered(it))
             .try_for_each(|it| self.require_on_table(it, &[], Privileges::TRUNCATE))?;
         for table in &mut tables {
-            crate::catalog::require_no_job(table)?;
+            rockpool_catalog::require_no_job(table)?;
             self.respect_table_locks(table)?;
             (0..table.indexes.len()).try_for_each(|at| self.empty_index(table, at))?;
             if !self.is_eager() {
@@ -474,10 +476,11 @@ impl<'a> Ddl<'a> {
             }
             if matches!(truncate.identity, Some(ast::TruncateIdentityOption::Restart)) {
                 for sequence in self.catalog.owned_sequences(table.id) {
-                    self.authority().require_control(&crate::access::Securable::sequence(self.catalog, sequence))?;
+                    self.authority()
+                        .require_control(&rockpool_catalog::access::Securable::sequence(self.catalog, sequence))?;
                     let store = self.writer.store();
-                    store.delete(crate::catalog::sequence_value_key(sequence.id))?;
-                    crate::catalog::write_sequence_epoch(store, sequence.id, self.runtime.random_nonce())?;
+                    store.delete(rockpool_catalog::sequence_value_key(sequence.id))?;
+                    rockpool_catalog::write_sequence_epoch(store, sequence.id, self.runtime.random_nonce())?;
                 }
             }
         }

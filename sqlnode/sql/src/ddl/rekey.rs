@@ -3,6 +3,15 @@
 //! Rows are stored under their primary key, which all secondary index entries also contain. When that key changes, rows
 //! are written under a new index id, so they can't collide with old keys, and every index is rebuilt.
 
+use rockpool_binder::Binder;
+use rockpool_catalog::{
+    ColumnConversion, ForeignKey, StoredExpr, Table, decode_stored_row, encode_stored_row, index_prefix,
+    row_storage_key,
+};
+use rockpool_executor as exec;
+use rockpool_parser::parse_expression;
+use rockpool_plan::env::{Context, Definitions, Runtime, name_resolver, text_context};
+use rockpool_plan::{ColumnId, Plan, decode_stored_expr, encode_stored_expr};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{Direction, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
@@ -10,15 +19,6 @@ use sqlparser::ast;
 use super::Ddl;
 use super::alter::contains_nulls_error;
 use super::table::row_id_column;
-use crate::bind::Binder;
-use crate::catalog::{
-    ColumnConversion, ForeignKey, StoredExpr, Table, decode_stored_row, encode_stored_row, index_prefix,
-    row_storage_key,
-};
-use crate::env::{Context, Definitions, Runtime, name_resolver, text_context};
-use crate::exec;
-use crate::parse::parse_expression;
-use crate::plan::{ColumnId, Plan, decode_stored_expr, encode_stored_expr};
 
 fn is_integer(ty: &Type) -> bool {
     matches!(ty, Type::Int2 | Type::Int4 | Type::Int8)
@@ -123,7 +123,7 @@ impl Ddl<'_> {
         if value.has_subquery() {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in transform expression"));
         }
-        crate::plan::resolve_column_slots(
+        rockpool_plan::resolve_column_slots(
             &mut Plan::no_rows(ColumnId::all_for_table(&before)),
             &mut [&mut value],
             &mut binder.once,

@@ -1,11 +1,11 @@
 //! Executes ALTER TABLE ... RENAME CONSTRAINT.
 
+use rockpool_catalog::Table;
+use rockpool_parser::name::case_fold_ident;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::{Ddl, validate_new_identifier};
-use crate::catalog::Table;
-use crate::name::case_fold_ident;
 
 impl Ddl<'_> {
     pub(super) fn rename_constraint(&mut self, table: &mut Table, old: &ast::Ident, new: &ast::Ident) -> Result<()> {

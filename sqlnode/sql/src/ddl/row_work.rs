@@ -1,6 +1,6 @@
 //! The work on existing rows that a schema change leaves to a job.
 
-use crate::catalog::ColumnConversion;
+use rockpool_catalog::ColumnConversion;
 
 /// Collects what a statement would do to rows, while it changes only its copy of the table's definition.
 #[derive(Debug, Default)]

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::Catalog;
+use rockpool_catalog::access::Authority;
+use rockpool_catalog::session::{SchemaChangeMode, SessionInfo, lock_session_state};
+use rockpool_parser::name::name_parts;
+use rockpool_parser::{Statement, SyntaxTree};
+use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, SqlError, SqlState, Store};
 use sqlparser::ast::Statement as Ast;
-
-use crate::access::Authority;
-use crate::catalog::Catalog;
-use crate::env::Runtime;
-use crate::name::name_parts;
-use crate::parse::{Statement, SyntaxTree};
-use crate::session::{SchemaChangeMode, SessionInfo, lock_session_state};
 
 /// Checks an element, and returns its place in an order in which later kinds may refer to earlier ones.
 fn rank(element: &Statement, schema: &str) -> Result<u8> {

@@ -1,12 +1,12 @@
 //! Executes CREATE SEQUENCE and ALTER SEQUENCE.
 
+use rockpool_catalog::sequences::{read_position, write_position};
+use rockpool_catalog::{Sequence, Table, write_sequence_epoch};
+use rockpool_parser::SequenceOption;
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, SequenceOptions};
 
 use super::Ddl;
-use crate::catalog::{Sequence, Table, write_sequence_epoch};
-use crate::parse::SequenceOption;
-use crate::sequences::{read_position, write_position};
 
 /// The sequence options in a statement. `Some(None)` for a bound means `NO MINVALUE` or `NO MAXVALUE`.
 #[derive(Default)]
@@ -154,7 +154,7 @@ impl Ddl<'_> {
         options: &[SequenceOptions],
         owned_by: Option<&ast::ObjectName>,
     ) -> Result<()> {
-        let ty = ty.map_or(Ok(Type::Int8), crate::bind::bind_type)?;
+        let ty = ty.map_or(Ok(Type::Int8), rockpool_binder::bind_type)?;
         let mut sequence = self.build_sequence(schema, name, &ty, options)?;
         sequence.owned_by = owned_by.map(|column| self.resolve_owned_by(&sequence, column)).transpose()?;
         self.writer.put_sequence(&sequence, self.runtime.random_nonce())
@@ -202,7 +202,7 @@ impl Ddl<'_> {
         for option in options {
             match option {
                 SequenceOption::Plain(option) => plain.push(option.clone()),
-                SequenceOption::Type(given) => set_once(&mut ty, crate::bind::bind_type(given)?)?,
+                SequenceOption::Type(given) => set_once(&mut ty, rockpool_binder::bind_type(given)?)?,
                 SequenceOption::OwnedBy(column) => set_once(&mut owned_by, column)?,
                 SequenceOption::Restart(from) => set_once(&mut restart, from.as_ref().map(parse_integer).transpose()?)?,
             }
@@ -258,7 +258,7 @@ impl Ddl<'_> {
         let table = self.table_for_update(&table)?;
         require_same_schema(&sequence.schema, &table)?;
         let at = table
-            .column_or_error(&crate::name::case_fold_ident(&last))
+            .column_or_error(&rockpool_parser::name::case_fold_ident(&last))
             .map_err(|error| error.at(self.name_position(column)))?;
         Ok((table.id, at))
     }

@@ -1,17 +1,17 @@
 //! Executes CREATE TABLE.
 
+use rockpool_binder::Binder;
+use rockpool_catalog::{
+    Deferral, Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
+    is_system_column, is_temporary_schema,
+};
+use rockpool_parser::name::name_parts;
+use rockpool_parser::{LIKE_MARKER, UNTYPED_MARKER};
+use rockpool_plan::{Expr, Position, SequenceCall, encode_stored_expr};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, ColumnOption};
 
 use super::{Ddl, validate_new_identifier};
-use crate::bind::Binder;
-use crate::catalog::{
-    Deferral, Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
-    is_system_column, is_temporary_schema,
-};
-use crate::name::name_parts;
-use crate::parse::{LIKE_MARKER, UNTYPED_MARKER};
-use crate::plan::{Expr, Position, SequenceCall, encode_stored_expr};
 
 /// Name of the hidden key column of a table without a primary key.
 const HIDDEN_ROW_ID_COLUMN: &str = "rowid";

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::{Binder, BoundQuery, Variables};
+use rockpool_catalog::session::CommandTag;
+use rockpool_catalog::{Table, TableColumn};
+use rockpool_executor as exec;
+use rockpool_executor::optimize::Optimizer;
+use rockpool_parser::UNTYPED_MARKER;
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_plan::resolve_column_slots;
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::Ddl;
 use super::table::{add_row_id_key, check_new_column};
-use crate::bind::{Binder, BoundQuery, Variables};
-use crate::catalog::{Table, TableColumn};
-use crate::exec;
-use crate::name::{case_fold_ident, name_parts};
-use crate::optimize::Optimizer;
-use crate::parse::UNTYPED_MARKER;
-use crate::plan::resolve_column_slots;
-use crate::session::CommandTag;
 
 /// Gives a table without columns those of a query. `names` replace the first columns' names.
 pub(super) fn add_query_columns(table: &mut Table, columns: &[TableColumn], names: &[ast::Ident]) -> Result<()> {

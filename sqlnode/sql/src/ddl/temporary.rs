@@ -1,12 +1,12 @@
 //! Creates and drops temporary schemas, and runs the ON COMMIT actions of their tables.
 
+use rockpool_catalog::session::{CommandTag, SchemaChangeMode, count_session_output, truncate_session_output};
+use rockpool_catalog::{OnCommit, Schema, TEMPORARY_ALIAS, Table, check_identifier_length, depend_on_whole_catalog};
+use rockpool_parser::Source;
+use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, SqlError, SqlState, Store};
 
 use super::Ddl;
-use crate::catalog::{OnCommit, Schema, TEMPORARY_ALIAS, Table, check_identifier_length, depend_on_whole_catalog};
-use crate::env::Runtime;
-use crate::parse::Source;
-use crate::session::{CommandTag, SchemaChangeMode, count_session_output, truncate_session_output};
 
 impl Ddl<'_> {
     /// Returns the schema and name of a new relation if it is temporary, and creates that schema if necessary.
@@ -33,7 +33,7 @@ impl Ddl<'_> {
         if self.catalog.schema(&schema).is_none() {
             let id = self.writer.allocate_oid();
             self.writer.put_schema(&Schema { id, name: schema.clone(), owner: session.user.clone() })?;
-            self.path = crate::session::search_path(session);
+            self.path = rockpool_catalog::session::search_path(session);
         }
         Ok(Some((schema, name.clone())))
     }

@@ -1,13 +1,12 @@
 //! Executes what enums, domains and composite types share, and the changes to the attributes of composite types.
 
+use rockpool_catalog::{CONSTRAINT_COMMENT_COLUMN, Relation, TABLE_COLUMNS_MAX, TableColumn, TypeDefinition, UserType};
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::{AttributeChange, TypeAction, TypeStatement};
 use rockpool_types::{PG_CATALOG, Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::{Ddl, validate_new_identifier};
-
-use crate::catalog::{CONSTRAINT_COMMENT_COLUMN, Relation, TABLE_COLUMNS_MAX, TableColumn, TypeDefinition, UserType};
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::{AttributeChange, TypeAction, TypeStatement};
 
 fn wrong_type_error(name: &str, wanted: &str) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("{name} is not {wanted}"))

@@ -1,12 +1,12 @@
 //! Executes `ADD CONSTRAINT ... USING INDEX`, which turns a unique index into a constraint.
 
+use rockpool_catalog::{Deferral, Table};
+use rockpool_parser::name::case_fold_ident;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::Ddl;
 use super::constraint::{deferral_from_ast, reject_deferrable_primary_key};
-use crate::catalog::{Deferral, Table};
-use crate::name::case_fold_ident;
 
 impl Ddl<'_> {
     pub(super) fn add_constraint_using_index(

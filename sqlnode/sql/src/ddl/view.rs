@@ -3,19 +3,18 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use rockpool_binder::Binder;
+use rockpool_catalog::session::CommandTag;
+use rockpool_catalog::{CheckOption, Relation, Table, TableColumn, View, is_temporary_schema, require_no_job};
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::view_text::{is_keyword, replace_ranges};
+use rockpool_parser::{CreateView, Refresh, RelationOption, changes_rows, parse_one, tokenize};
 use rockpool_types::{Result, SqlError, SqlState, quote_identifier};
 use sqlparser::tokenizer::{Span, Token};
 
 use super::Ddl;
 use super::table::check_storage_option;
 use super::table_as::add_query_columns;
-use crate::bind::Binder;
-use crate::catalog::{CheckOption, Relation, Table, TableColumn, View, is_temporary_schema, require_no_job};
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::view_text::{is_keyword, replace_ranges};
-use crate::parse::{CreateView, Refresh, RelationOption, changes_rows, parse_one, tokenize};
-
-use crate::session::CommandTag;
 
 /// Returns the query that `CREATE RECURSIVE VIEW` stands for, around the text of the written one.
 fn recursive_query(create: &CreateView, body: &str) -> Result<String> {
@@ -121,7 +120,7 @@ impl Ddl<'_> {
         add_query_columns(&mut table, &columns, &create.columns)?;
         match self.catalog.relation(&table.schema, &table.name) {
             Some(Relation::View(old)) if flags.or_replace => {
-                self.authority().require_control(&crate::access::Securable::table(old))?;
+                self.authority().require_control(&rockpool_catalog::access::Securable::table(old))?;
                 take_over(old, &mut table)?
             }
             Some(_) if flags.or_replace => return Err(self.wrong_kind_error(&create.name, "view")),

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::session::Row;
+use rockpool_catalog::{Check, JobPhase, Table, TableJob, decode_columns, index_prefix};
+use rockpool_executor::{self as exec, JobRows, JobWrite, copy_link_prefix};
+use rockpool_plan::JobPlan;
+use rockpool_plan::env::{Context, Runtime};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{DatabaseId, Direction, Pair, Result, Savepoint, Scan, Store, StoreError, Value};
 
-use crate::catalog::{Check, JobPhase, Table, TableJob, decode_columns, index_prefix};
 use crate::ddl::{check_violation_error, contains_nulls_error, duplicate_key_error};
-use crate::env::{Context, Runtime};
-use crate::exec::{self, JobRows, JobWrite, copy_link_prefix};
-use crate::plan::JobPlan;
-use crate::session::Row;
 
 /// A batch that does not copy its rows stops reading after this many bytes.
 const READ_BYTES_MAX: usize = 8 << 20;

@@ -24,7 +24,7 @@ pub use statistics::{AutoAnalysis, WriteCounts};
 pub use temporary::TemporarySchema;
 
 use crate::prepare::Caches;
-use crate::session::{SchemaChangeMode, SessionInfo, lock_session_state};
+use rockpool_catalog::session::{SchemaChangeMode, SessionInfo, lock_session_state};
 
 /// Sets how the session's next schema changes treat existing rows, and forgets any job of an earlier attempt.
 pub fn set_schema_change_mode(session: &SessionInfo, mode: SchemaChangeMode) {

@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rockpool_catalog::{Catalog, CatalogVersion, ROWS_KEY_TAG, index_prefix};
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{DatabaseId, Result, Store};
 
-use crate::catalog::{Catalog, CatalogVersion, ROWS_KEY_TAG, index_prefix};
 use crate::prepare::Caches;
 
 /// The maximum number of unused indexes remembered at once. Others are found when these are gone.

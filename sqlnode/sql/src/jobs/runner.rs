@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{CatalogWriter, JobPhase, JobProgress, depend_on_whole_catalog};
+use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, SqlError, SqlState, Store};
 
 use super::batch::Batch;
-use crate::catalog::{CatalogWriter, JobPhase, JobProgress, depend_on_whole_catalog};
 use crate::ddl::{abandon_job, publish_job};
-use crate::env::Runtime;
 use crate::prepare::Caches;
-use crate::session::SessionInfo;
 
 /// The number of rows in a runner's first batch. It is small, so that taking over a job soon shows as progress.
 const BATCH_ROWS_FIRST: usize = 16;

@@ -6,13 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{ROWS_KEY_TAG, TableStatistics, TableSummary, is_temporary_schema};
+use rockpool_executor::{collect_statistics, is_analyzable};
+use rockpool_plan::env::{Context, Runtime};
 use rockpool_types::{Result, Store};
 
-use crate::catalog::{ROWS_KEY_TAG, TableStatistics, TableSummary, is_temporary_schema};
-use crate::env::{Context, Runtime};
-use crate::exec::{collect_statistics, is_analyzable};
 use crate::prepare::Caches;
-use crate::session::SessionInfo;
 
 /// A table is analyzed after this many changed rows, plus one for every `ROWS_PER_CHANGE` that it has.
 const CHANGES_MIN: i64 = 500;

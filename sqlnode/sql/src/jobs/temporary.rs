@@ -7,14 +7,14 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use rockpool_catalog::session::{SessionInfo, lock_session_state};
+use rockpool_catalog::{depend_on_whole_catalog, is_temporary_schema};
+use rockpool_plan::env::Runtime;
 use rockpool_types::codec::prefix_end;
 use rockpool_types::{Direction, Result, SqlError, Store};
 
-use crate::catalog::{depend_on_whole_catalog, is_temporary_schema};
 use crate::ddl;
-use crate::env::Runtime;
 use crate::prepare::Caches;
-use crate::session::{SessionInfo, lock_session_state};
 
 /// Precedes the schema's name in the key of a lease, whose value is the time of the last renewal.
 const LEASE_KEY_PREFIX: [u8; 2] = [1, 8];

@@ -1,11 +1,10 @@
 //! The trigger functions that are built in.
 
+use rockpool_catalog::session::Row;
+use rockpool_catalog::{BuiltInTrigger, TriggerTiming};
+use rockpool_plan::env::TriggerCall;
 use rockpool_types::func::resolve_function;
 use rockpool_types::{EvalContext, Result, SqlError, SqlState, Type, Value, codec, decode_text};
-
-use crate::catalog::{BuiltInTrigger, TriggerTiming};
-use crate::env::TriggerCall;
-use crate::session::Row;
 
 /// Separates the texts of two columns. No token contains it.
 const COLUMN_SEPARATOR: &str = "\u{1}";

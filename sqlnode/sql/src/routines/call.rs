@@ -2,6 +2,11 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_catalog::session::Row;
+use rockpool_catalog::{Catalog, CompiledBody, Routine, RoutineBody, RoutineKind, TriggerTiming};
+use rockpool_executor::row_value;
+use rockpool_plan::env::TriggerCall;
 use rockpool_plpgsql::{Returns, Signature};
 use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
@@ -9,11 +14,6 @@ use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use super::executor::Executor;
 use super::plpgsql::Frame;
 use super::sql_body::{run_sql_body, split_statements};
-use crate::bind::Shape;
-use crate::catalog::{Catalog, CompiledBody, Routine, RoutineBody, RoutineKind, TriggerTiming};
-use crate::env::TriggerCall;
-use crate::exec::row_value;
-use crate::session::Row;
 
 const TRIGGER_VARIABLES: [&str; 12] = [
     "old",

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_executor::{check_domains, check_record_depth};
 use rockpool_types::func::RecordFields;
 use rockpool_types::{CastContext, Record, Result, Type, Value, can_cast, cast, encode_text};
 
 use super::executor::Executor;
-use crate::bind::Shape;
-use crate::exec::{check_domains, check_record_depth};
 
 /// A value with its type.
 pub(super) type Typed = (Type, Value);

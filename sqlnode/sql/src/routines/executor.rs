@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_catalog::Routine;
+use rockpool_catalog::session::{CommandTag, Row};
+use rockpool_parser::FetchDirection;
+use rockpool_plan::env::{Context, Runtime};
 use rockpool_plpgsql::{NameConflict, Sql, TypeName};
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, Type, Value};
-
-use crate::bind::Shape;
-use crate::catalog::Routine;
-use crate::env::{Context, Runtime};
-use crate::parse::FetchDirection;
-use crate::session::{CommandTag, Row};
 
 /// A statement of a routine, with the types and values of its names, followed by those of any transition tables.
 pub(crate) struct Request {

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_catalog::Routine;
+use rockpool_catalog::session::Row;
+use rockpool_parser::parse;
+use rockpool_plan::env::value_memory_bytes;
 use rockpool_plpgsql::{Name, NameConflict, Sql};
 use rockpool_types::func::RecordFields;
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value, can_cast};
 
 use super::convert::{convert, convert_row, is_row, record, with_types};
 use super::executor::{CallMemory, Executor, Request, add_context};
-use crate::bind::Shape;
-use crate::catalog::Routine;
-use crate::env::value_memory_bytes;
-use crate::parse::parse;
-use crate::session::Row;
 
 /// Splits a body into statements, each of which can name the input parameters.
 pub(super) fn split_statements(routine: &Routine, text: &str) -> Result<Vec<Arc<Sql>>> {

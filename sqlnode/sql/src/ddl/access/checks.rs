@@ -1,13 +1,13 @@
 //! The ownership that schema changes need. A name that means nothing is left for the statement to report.
 
+use rockpool_catalog::access::{Authority, Securable};
+use rockpool_catalog::{ObjectClass, Table};
+use rockpool_parser::name::name_parts;
+use rockpool_parser::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
 use rockpool_types::{Privileges, Result};
 use sqlparser::ast::{CommentObject, ObjectName, ObjectType, Owner, Statement as Ast};
 
-use crate::access::{Authority, Securable};
-use crate::catalog::{ObjectClass, Table};
 use crate::ddl::Ddl;
-use crate::name::name_parts;
-use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
 
 impl<'a> Ddl<'a> {
     pub(in crate::ddl) fn check_ownership(&self, tree: &SyntaxTree) -> Result<()> {

@@ -1,15 +1,15 @@
 //! Default privileges: ALTER DEFAULT PRIVILEGES, and their use for new objects.
 
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::access::acl::{self, AclEditor};
+use rockpool_catalog::{ANY_SCHEMA, AccessControl, Acl, Catalog, DefaultAcl, ObjectClass};
+use rockpool_parser::Grant;
+use rockpool_parser::name::case_fold_ident;
 use rockpool_types::{AclItem, Privileges, Result};
 use sqlparser::ast::{Ident, Owner};
 
 use super::grant::{edit_acl, invalid_grant_error, resolve_privilege};
-use crate::access::Securable;
-use crate::access::acl::{self, AclEditor};
-use crate::catalog::{ANY_SCHEMA, AccessControl, Acl, Catalog, DefaultAcl, ObjectClass};
 use crate::ddl::Ddl;
-use crate::name::case_fold_ident;
-use crate::parse::Grant;
 
 /// Puts a list into the order of the built-in defaults, so that the two can be compared.
 fn sort(acl: &mut Acl) {

@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use rockpool_catalog::access::{Authority, Securable};
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{
+    ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, is_database_oid, is_temporary_schema,
+};
 use rockpool_types::{Privileges, Result, Store, Type};
 
 use super::defaults::apply_defaults;
-use crate::access::{Authority, Securable};
-use crate::catalog::{
-    ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, is_database_oid, is_temporary_schema,
-};
-use crate::session::SessionInfo;
 
 /// Checks that the user may create what is new, gives that its default privileges, and forgets what is gone.
 pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, session: &SessionInfo) -> Result<()> {

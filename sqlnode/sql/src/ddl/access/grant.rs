@@ -3,16 +3,16 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use rockpool_catalog::access::acl::{AclEditor, granted_to};
+use rockpool_catalog::access::meta::{self, META_SCHEMA};
+use rockpool_catalog::access::{Securable, denied_error};
+use rockpool_catalog::{Acl, ObjectClass, column_privileges, is_system_column};
+use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::{Grant, Targets};
 use rockpool_types::{AclItem, Privileges, Result, SqlError, SqlState};
 use sqlparser::ast::Ident;
 
-use crate::access::acl::{AclEditor, granted_to};
-use crate::access::meta::{self, META_SCHEMA};
-use crate::access::{Securable, denied_error};
-use crate::catalog::{Acl, ObjectClass, column_privileges, is_system_column};
 use crate::ddl::Ddl;
-use crate::name::case_fold_ident;
-use crate::parse::{Grant, Targets};
 
 /// Privileges by column position, or `None` for the whole object.
 type Wanted = BTreeMap<Option<usize>, Privileges>;

@@ -1,13 +1,13 @@
 //! Executes GRANT and REVOKE of roles.
 
+use rockpool_catalog::Membership;
+use rockpool_catalog::access::denied_error;
+use rockpool_catalog::access::membership::{OPEN_ACCESS, add_member, has_open_access, remove_member};
+use rockpool_parser::Grant;
 use rockpool_types::{Result, SqlState};
 use sqlparser::ast::Owner;
 
-use crate::access::denied_error;
-use crate::access::membership::{OPEN_ACCESS, add_member, has_open_access, remove_member};
-use crate::catalog::Membership;
 use crate::ddl::Ddl;
-use crate::parse::Grant;
 
 impl Ddl<'_> {
     pub(super) fn grant_roles(&mut self, grant: &Grant) -> Result<()> {

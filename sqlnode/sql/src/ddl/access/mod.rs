@@ -21,15 +21,15 @@ mod policy;
 mod targets;
 
 pub(super) use follow::follow_schema_change;
+use rockpool_catalog::access::Authority;
+use rockpool_catalog::access::membership::{has_open_access, is_predefined, is_superuser};
+use rockpool_catalog::{AccessControl, REVOCATION_KEY, depend_on_whole_catalog, main_database, renew_version};
+use rockpool_parser::{AccessStatement, Targets};
+use rockpool_plan::system::{role_exists, undefined_role_error};
 use rockpool_types::{AclItem, DatabaseId, DatabaseStore, Result, SqlState, Store};
 use sqlparser::ast::Owner;
 
 use super::Ddl;
-use crate::access::Authority;
-use crate::access::membership::{has_open_access, is_predefined, is_superuser};
-use crate::catalog::{AccessControl, REVOCATION_KEY, depend_on_whole_catalog, main_database, renew_version};
-use crate::parse::{AccessStatement, Targets};
-use crate::system::{role_exists, undefined_role_error};
 
 impl<'a> Ddl<'a> {
     pub(super) fn run_access_statement(&mut self, statement: &AccessStatement) -> Result<&'static str> {

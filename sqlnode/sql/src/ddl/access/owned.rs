@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::access::acl::AclEditor;
+use rockpool_catalog::access::{Securable, denied_error};
+use rockpool_catalog::{
+    DEFAULT_OWNER, FIRST_USER_OID, ObjectClass, Schema, Sequence, Table, UserType, is_temporary_schema,
+};
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::Owner;
 
 use super::defaults::remove_void_defaults;
-use crate::access::acl::AclEditor;
-use crate::access::{Securable, denied_error};
-use crate::catalog::{
-    DEFAULT_OWNER, FIRST_USER_OID, ObjectClass, Schema, Sequence, Table, UserType, is_temporary_schema,
-};
 use crate::ddl::Ddl;
 use crate::ddl::drop::dependent_objects_error;
 
@@ -42,7 +42,7 @@ impl<'a> Ddl<'a> {
 
     fn set_owner(&mut self, object: &Securable<'_>, owner: String) -> Result<()> {
         if let Some(collation) = self.catalog.collations.get(&object.id) {
-            return self.writer.put_collation(&crate::catalog::Collation { owner, ..collation.clone() });
+            return self.writer.put_collation(&rockpool_catalog::Collation { owner, ..collation.clone() });
         }
         if let Some(table) = self.catalog.table_by_id(object.id) {
             return self.writer.put_table(&Table { owner, ..Table::clone(table) });
@@ -51,7 +51,7 @@ impl<'a> Ddl<'a> {
             return self.writer.put_sequence_keeping_values(&Sequence { owner, ..Sequence::clone(sequence) });
         }
         if let Some(routine) = self.catalog.routines.by_id(object.id) {
-            return self.writer.put_routine(&crate::catalog::Routine { owner, ..routine.as_ref().clone() });
+            return self.writer.put_routine(&rockpool_catalog::Routine { owner, ..routine.as_ref().clone() });
         }
         if let Some(entry) = self.catalog.user_type(object.id) {
             return self.writer.put_type(&UserType { owner, ..entry.clone() });

@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Binder;
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::access::meta::is_internal_schema;
+use rockpool_catalog::{CheckOption, Policy, PolicyCondition, Table, View, is_temporary_schema, require_no_job};
+use rockpool_parser::policy_text::query_head;
+use rockpool_parser::{PolicyAction, PolicyClauses, RelationOption, WrittenCondition, parse_one};
+use rockpool_plan::Expr;
 use rockpool_types::{AclItem, Privileges, Result, SqlError, SqlState, Type};
 use sqlparser::ast::{AlterTableOperation as Op, Ident, ObjectName};
 
-use crate::access::Securable;
-use crate::access::meta::is_internal_schema;
-use crate::bind::Binder;
-use crate::catalog::{CheckOption, Policy, PolicyCondition, Table, View, is_temporary_schema, require_no_job};
 use crate::ddl::drop::dependent_objects_error;
 use crate::ddl::{Ddl, validate_new_identifier};
-use crate::parse::policy_text::query_head;
-use crate::parse::{PolicyAction, PolicyClauses, RelationOption, WrittenCondition, parse_one};
-use crate::plan::Expr;
 
 /// Maximum number of policies on one table.
 const POLICIES_MAX: usize = 1_000;

@@ -1,13 +1,13 @@
 //! Resolves the objects that a GRANT or REVOKE names.
 
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::{ObjectClass, Relation};
+use rockpool_parser::Targets;
+use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_types::{PG_CATALOG, Privileges, Result, SqlError, SqlState, Type};
 use sqlparser::ast::ObjectName;
 
-use crate::access::Securable;
-use crate::catalog::{ObjectClass, Relation};
 use crate::ddl::Ddl;
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::Targets;
 
 fn system_object_error() -> SqlError {
     SqlError::unsupported("changing the privileges of a built-in object or a row type")
@@ -79,8 +79,8 @@ impl<'a> Ddl<'a> {
 
     fn resolve_relation_target(&self, kind: &str, name: &ObjectName) -> Result<Securable<'a>> {
         let system_table = match name_parts(name)?.as_slice() {
-            [.., schema, table] => crate::system::find_table(schema, table),
-            parts => crate::system::find_table(PG_CATALOG, &parts.concat()),
+            [.., schema, table] => rockpool_plan::system::find_table(schema, table),
+            parts => rockpool_plan::system::find_table(PG_CATALOG, &parts.concat()),
         };
         if system_table.is_some() {
             return Err(system_object_error());

@@ -2,17 +2,17 @@
 //!
 //! A change through a parent never starts a schema job, since all its partitions must change together.
 
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::{Index, Relation, Table};
+use rockpool_executor as exec;
+use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::{Alter, AlterAction};
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterColumnOperation as ColumnOp, AlterTableOperation as Op};
 
 use super::define::{check_may_be_member, check_unique_indexes};
 use super::{Changed, fail};
-use crate::access::Securable;
-use crate::catalog::{Index, Relation, Table};
 use crate::ddl::Ddl;
-use crate::exec;
-use crate::name::case_fold_ident;
-use crate::parse::{Alter, AlterAction};
 
 /// Returns the columns that an operation drops or gives another type.
 fn replaced_columns(operation: &Op) -> &[ast::Ident] {

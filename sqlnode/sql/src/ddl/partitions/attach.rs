@@ -1,14 +1,14 @@
 //! Executes ATTACH PARTITION and DETACH PARTITION. Neither moves a row.
 
+use rockpool_catalog::{Index, OnCommit, PARTITION_LEVELS_MAX, Partitioning, Relation, Table, is_temporary_schema};
+use rockpool_executor as exec;
+use rockpool_parser::PartitionChange;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ForValues};
 
 use super::define::check_may_be_member;
 use super::{Changed, fail};
-use crate::catalog::{Index, OnCommit, PARTITION_LEVELS_MAX, Partitioning, Relation, Table, is_temporary_schema};
 use crate::ddl::Ddl;
-use crate::exec;
-use crate::parse::PartitionChange;
 
 impl<'a> Ddl<'a> {
     pub(super) fn change_partitions(
@@ -152,7 +152,7 @@ impl<'a> Ddl<'a> {
         let Relation::Index(table, at) = self.require_relation(name)? else {
             return fail(SqlState::INVALID_OBJECT_DEFINITION, format!("{name} is not an index"));
         };
-        crate::catalog::require_no_job(table)?;
+        rockpool_catalog::require_no_job(table)?;
         let (own, partitions) = (&table.indexes[*at], &self.catalog.partitions);
         let (state, detail) = match partitions.parent(own.id) {
             Some(id) if id == index.id => return Ok(()),

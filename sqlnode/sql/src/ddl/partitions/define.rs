@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::{
+    OnCommit, PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table, is_hashable,
+};
+use rockpool_executor as exec;
+use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::{KeyElement, PartitionBy};
+use rockpool_plan::env::Context;
+use rockpool_plan::{CacheIdAllocator, Expr, resolve_exprs};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, ColumnOption, ForValues, PartitionBoundValue};
 
 use super::fail;
-use crate::catalog::{
-    OnCommit, PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table, is_hashable,
-};
 use crate::ddl::Ddl;
 use crate::ddl::generated::check_immutable;
-use crate::env::Context;
-use crate::exec;
-use crate::name::case_fold_ident;
-use crate::parse::{KeyElement, PartitionBy};
-use crate::plan::{CacheIdAllocator, Expr, resolve_exprs};
 
 const KEY_PARTS_MAX: usize = 32;
 
@@ -35,7 +35,7 @@ pub(super) fn check_unique_indexes(table: &Table, partitioning: &Partitioning) -
 /// Rejects the tables that cannot be part of a tree.
 pub(super) fn check_may_be_member(table: &Table) -> Result<()> {
     // Access to a partitioned table is access to its partitions.
-    if crate::access::meta::is_internal_schema(&table.schema) {
+    if rockpool_catalog::access::meta::is_internal_schema(&table.schema) {
         return Err(SqlError::unsupported(format!("partitioning in the schema {}", table.schema)));
     }
     Ok(())

@@ -2,9 +2,9 @@
 //!
 //! A partition's own index or foreign key is reused if it has the same definition. Checks are matched by name.
 
+use rockpool_catalog::{Check, ForeignKey, Index, Table, TableColumn};
 use rockpool_types::{Result, Value};
 
-use crate::catalog::{Check, ForeignKey, Index, Table, TableColumn};
 use crate::ddl::Ddl;
 use crate::ddl::generated::drop_unused_expressions;
 use crate::ddl::table::check_new_column;

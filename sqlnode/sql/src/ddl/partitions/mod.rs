@@ -14,9 +14,8 @@ mod inherit;
 
 use std::collections::BTreeMap;
 
+use rockpool_catalog::Table;
 use rockpool_types::{Result, SqlError, SqlState};
-
-use crate::catalog::Table;
 
 /// The new definitions of the partitions that a statement has changed so far, by OID.
 type Changed = BTreeMap<u32, Table>;

@@ -1,15 +1,15 @@
 //! Defines an aggregate from its support functions.
 
+use rockpool_binder::{aggregate_function, choose_by_types};
+use rockpool_catalog::{Aggregate, Polymorphism, Routine, RoutineBody, RoutineType, SupportFunction};
+use rockpool_parser::RoutineOption;
+use rockpool_parser::name::name_parts;
 use rockpool_types::func::{ResolvedFunction, Volatility};
 use rockpool_types::{PG_CATALOG, Result, SqlError, SqlState, Type, decode_text};
 use sqlparser::ast::ObjectName;
 
 use super::create::definition_error;
-use crate::bind::{aggregate_function, choose_by_types};
-use crate::catalog::{Aggregate, Polymorphism, Routine, RoutineBody, RoutineType, SupportFunction};
 use crate::ddl::Ddl;
-use crate::name::name_parts;
-use crate::parse::RoutineOption;
 
 impl Ddl<'_> {
     pub(super) fn define_aggregate(&self, routine: &mut Routine, options: &[RoutineOption]) -> Result<()> {

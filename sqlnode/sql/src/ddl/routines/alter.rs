@@ -1,15 +1,15 @@
 //! Finds the routines that statements name, and alters, drops and comments on them.
 
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::routine_type_name;
+use rockpool_catalog::{Routine, RoutineKind};
+use rockpool_parser::name::name_parts;
+use rockpool_parser::{RoutineChange, RoutineName, RoutineStatement};
 use rockpool_types::func::function_exists;
 use rockpool_types::{Privileges, Result, SqlError, SqlState};
 
 use super::create::{check_options, duplicate_routine_error, reject_internal_schema};
-use crate::access::Securable;
-use crate::catalog::routine_type_name;
-use crate::catalog::{Routine, RoutineKind};
 use crate::ddl::{Ddl, validate_new_identifier};
-use crate::name::name_parts;
-use crate::parse::{RoutineChange, RoutineName, RoutineStatement};
 
 fn wrong_kind_error(routine: &Routine) -> SqlError {
     SqlError::new(
@@ -80,7 +80,7 @@ impl<'a> Ddl<'a> {
             [routine] => {
                 self.authority().require_on_schema(&routine.schema, Privileges::USAGE).map(|()| routine.as_ref())
             }
-            [] if function_exists(&shown) || crate::system::procedure_oid(&shown).is_ok() => {
+            [] if function_exists(&shown) || rockpool_plan::system::procedure_oid(&shown).is_ok() => {
                 Err(SqlError::unsupported(format!("this use of the built-in function {shown}")))
             }
             [] => Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("{noun} {shown} does not exist"))),

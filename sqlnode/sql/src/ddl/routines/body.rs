@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
+use rockpool_binder::{Binder, Shape, Variables, bind_variable_type};
+use rockpool_catalog::{CompiledBody, Routine, RoutineBody};
+use rockpool_parser::name::{array_element, case_fold_ident, name_parts};
+use rockpool_parser::{RoutineOption, Statement, StatementKind, SyntaxTree, parse, parse_one, tokenize};
+use rockpool_plan::env::Runtime;
 use rockpool_plpgsql::{NameConflict, Sql};
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, Visit, Visitor};
 
 use super::create::definition_error;
-use crate::bind::{Binder, Shape, Variables, bind_variable_type};
-use crate::catalog::{CompiledBody, Routine, RoutineBody};
 use crate::ddl::Ddl;
-use crate::env::Runtime;
-use crate::name::{array_element, case_fold_ident, name_parts};
-use crate::parse::{RoutineOption, Statement, StatementKind, SyntaxTree, parse, parse_one, tokenize};
 use crate::routines::{check_result_columns, compile};
 
 /// Maximum length of a routine's body, which every node keeps in memory.

@@ -2,17 +2,17 @@
 
 use std::mem::discriminant;
 
-use rockpool_types::{PG_CATALOG, Result, SqlError, SqlState, Type};
-
-use crate::access::meta::is_internal_schema;
-use crate::access::{Securable, denied_error};
-use crate::catalog::{
+use rockpool_catalog::access::meta::is_internal_schema;
+use rockpool_catalog::access::{Securable, denied_error};
+use rockpool_catalog::session::join_setting_values;
+use rockpool_catalog::{
     Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions, RoutineType, check_identifier_length,
 };
+use rockpool_parser::name::name_parts;
+use rockpool_parser::{CreateRoutine, ParameterSyntax, RoutineOption, TypeSyntax};
+use rockpool_types::{PG_CATALOG, Result, SqlError, SqlState, Type};
+
 use crate::ddl::Ddl;
-use crate::name::name_parts;
-use crate::parse::{CreateRoutine, ParameterSyntax, RoutineOption, TypeSyntax};
-use crate::session::join_setting_values;
 
 /// Maximum number of SET clauses of a routine.
 const SETTINGS_MAX: usize = 100;
@@ -261,7 +261,7 @@ impl<'a> Ddl<'a> {
 
     fn setting_value(&self, name: &str, values: Option<&[String]>) -> Result<String> {
         let mut session = self.runtime.session.clone();
-        crate::system::check_setting_name(name, &session)?;
+        rockpool_plan::system::check_setting_name(name, &session)?;
         let value = match values {
             Some(values) => join_setting_values(name, values),
             None if name == "search_path" => join_setting_values(name, &session.search_path),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_catalog::{Catalog, Table};
 use rockpool_types::{Result, SqlError, SqlState};
 
-use crate::catalog::{Catalog, Table};
 use crate::ddl::Ddl;
 use crate::ddl::drop::dependent_objects_error;
 

@@ -1,14 +1,16 @@
 //! Creates, alters and drops triggers.
 
+use rockpool_catalog::access::{Securable, denied_error};
+use rockpool_catalog::{
+    Relation, StoredExpr, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming, require_no_job,
+};
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::{CreateTrigger, RoutineName, TriggerAction, TriggerStatement};
 use rockpool_types::{Privileges, Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterTableOperation as Op};
 
 use super::create::reject_internal_schema;
-use crate::access::{Securable, denied_error};
-use crate::catalog::{Relation, StoredExpr, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming, require_no_job};
 use crate::ddl::{Ddl, validate_new_identifier};
-use crate::name::{case_fold_ident, name_parts};
-use crate::parse::{CreateTrigger, RoutineName, TriggerAction, TriggerStatement};
 
 /// Rejects the combinations of clauses that have no meaning.
 fn check_trigger(trigger: &Trigger, table: &Table, is_partitioned: bool) -> Result<()> {
@@ -161,8 +163,8 @@ impl<'a> Ddl<'a> {
     }
 
     fn trigger_function(&self, name: &ast::ObjectName) -> Result<u32> {
-        if let Ok(oid) = crate::system::procedure_oid(&format!("{name}()"))
-            && crate::catalog::BuiltInTrigger::by_oid(oid).is_some()
+        if let Ok(oid) = rockpool_plan::system::procedure_oid(&format!("{name}()"))
+            && rockpool_catalog::BuiltInTrigger::by_oid(oid).is_some()
         {
             return Ok(oid);
         }

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rockpool_catalog::session::Row;
+use rockpool_parser::{DeclareCursor, FetchDirection};
+use rockpool_plan::env::{Runtime, row_bytes};
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState};
 
-use crate::env::{Runtime, row_bytes};
-use crate::parse::{DeclareCursor, FetchDirection};
 use crate::prepare::Prepared;
-use crate::session::Row;
 
 const OPEN_CURSORS_MAX: usize = 1_000;
 
@@ -38,7 +38,7 @@ fn unknown_cursor_error(name: &str) -> SqlError {
 impl Cursors {
     pub(super) fn add(&mut self, cursor: RoutineCursor, columns: RecordFields, root: &Runtime<'_>) -> Result<()> {
         let (name, bytes) = (cursor.declared.name.clone(), cursor.rows.iter().map(row_bytes).sum());
-        crate::catalog::check_identifier_length(&name)?;
+        rockpool_catalog::check_identifier_length(&name)?;
         if self.open.contains_key(&name) {
             return Err(SqlError::new(SqlState::DUPLICATE_CURSOR, format!("cursor \"{name}\" already in use")));
         }

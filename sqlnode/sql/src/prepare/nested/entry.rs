@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::Catalog;
+use rockpool_catalog::session::{CommandTag, RowSink, SessionInfo, lock_session_state};
+use rockpool_executor as exec;
+use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, Store};
 
 use super::cursors::RoutineCursor;
 use super::host::Host;
 use super::shared_store::SharedStore;
 use super::state::{CallState, with_stack_for_calls};
-use crate::catalog::Catalog;
-use crate::env::Runtime;
-use crate::exec;
 use crate::prepare::{Action, Caches, DiscardedRows, Prepared};
-use crate::session::{CommandTag, RowSink, SessionInfo, lock_session_state};
 
 /// What the routines of a statement leave for its session.
 #[derive(Debug, Default)]

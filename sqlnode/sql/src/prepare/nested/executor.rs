@@ -3,6 +3,13 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use rockpool_binder::bind_variable_type;
+use rockpool_catalog::session::{CommandTag, Row, RowSink, SchemaChangeMode, lock_session_state};
+use rockpool_catalog::{depend_on_whole_catalog, is_table_busy};
+use rockpool_executor as exec;
+use rockpool_parser::{DeclareCursor, FetchDirection, StatementKind, parse_with_budget};
+use rockpool_plan::MainPlan;
+use rockpool_plan::env::{Context, RoutineHost, Runtime};
 use rockpool_plpgsql::TypeName;
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
@@ -10,15 +17,8 @@ use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
 use super::cursors::RoutineCursor;
 use super::host::Host;
 use super::plans::Step;
-use crate::bind::bind_variable_type;
-use crate::catalog::{depend_on_whole_catalog, is_table_busy};
-use crate::env::{Context, RoutineHost, Runtime};
-use crate::exec;
-use crate::parse::{DeclareCursor, FetchDirection, StatementKind, parse_with_budget};
-use crate::plan::MainPlan;
 use crate::prepare::{Action, Prepared};
 use crate::routines::{Completed, Executor, RAISE_ROUTINE, Request, RowVisitor};
-use crate::session::{CommandTag, Row, RowSink, SchemaChangeMode, lock_session_state};
 
 pub(super) struct NestedExecutor<'a, 's> {
     pub(super) host: Host<'a, 's>,
@@ -70,9 +70,11 @@ impl NestedExecutor<'_, '_> {
             && prepared
                 .touched(&*self.host.state.session()?)
                 .iter()
-                .any(|it| crate::access::meta::is_internal_schema(&it.schema))
+                .any(|it| rockpool_catalog::access::meta::is_internal_schema(&it.schema))
         {
-            return Err(crate::access::denied_error("only a superuser's routines may use the schemas meta and system"));
+            return Err(rockpool_catalog::access::denied_error(
+                "only a superuser's routines may use the schemas meta and system",
+            ));
         }
         let only_reads =
             matches!(prepared.action.only_part(), Some(MainPlan::Query(_))) && !prepared.has_locking_clause;

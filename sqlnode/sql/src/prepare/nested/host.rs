@@ -2,6 +2,12 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::access::{Authority, Securable};
+use rockpool_catalog::sequences;
+use rockpool_catalog::session::{CommandTag, CopyStep, Row, RowSink, lock_session_state};
+use rockpool_catalog::{INLINE_BLOCK_OID, Routine, Sequence, TriggerTiming, depend_on_routines, write_sequence_epoch};
+use rockpool_executor as exec;
+use rockpool_plan::env::{RoutineHost, Runtime, TriggerCall};
 use rockpool_types::func::{ResolvedFunction, Volatility};
 use rockpool_types::{Privileges, Result, SqlError, SqlState, Store, Value};
 
@@ -9,14 +15,8 @@ use super::executor::NestedExecutor;
 use super::plans::Planner;
 use super::shared_store::SharedStore;
 use super::state::CallState;
-use crate::access::{Authority, Securable};
-use crate::catalog::{INLINE_BLOCK_OID, Routine, Sequence, TriggerTiming, depend_on_routines, write_sequence_epoch};
-use crate::env::{RoutineHost, Runtime, TriggerCall};
-use crate::exec;
 use crate::prepare::{Action, Prepared, run_prepared};
 use crate::routines::{call_function, call_trigger, run_inline_block};
-use crate::sequences;
-use crate::session::{CommandTag, CopyStep, Row, RowSink, lock_session_state};
 
 #[derive(Clone, Copy)]
 pub(super) struct Host<'a, 's> {
@@ -68,8 +68,9 @@ impl Host<'_, '_> {
         body: impl FnOnce(&NestedExecutor<'_, '_>) -> Result<T>,
     ) -> Result<T> {
         let is_untrusted = self.is_untrusted
-            || routine
-                .is_some_and(|it| !crate::access::membership::is_superuser(&self.state.catalog().access, &it.owner));
+            || routine.is_some_and(|it| {
+                !rockpool_catalog::access::membership::is_superuser(&self.state.catalog().access, &it.owner)
+            });
         let host = Host { may_write: self.may_write && is_volatile, is_untrusted, is_nested: true, ..*self };
         let latest = self.shared.filter(|_| host.may_write).map(|shared| shared.view(None));
         let store = latest.as_ref().map_or(caller, |view| view as &dyn Store);
@@ -143,7 +144,7 @@ impl RoutineHost for Host<'_, '_> {
     fn fire(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
         let store =
             self.latest_store().ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?;
-        if let Some(function) = crate::catalog::BuiltInTrigger::by_oid(call.trigger.function) {
+        if let Some(function) = rockpool_catalog::BuiltInTrigger::by_oid(call.trigger.function) {
             return self
                 .state
                 .root

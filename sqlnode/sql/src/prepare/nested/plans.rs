@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use rockpool_binder::{Shape, Variables};
+use rockpool_catalog::session::{SessionInfo, join_setting_values};
+use rockpool_catalog::{Catalog, depend_on_whole_catalog};
+use rockpool_parser::{SetValue, Statement, StatementKind, parse_one};
 use rockpool_plpgsql::Sql;
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState, Store, Type};
 
-use crate::bind::{Shape, Variables};
-use crate::catalog::{Catalog, depend_on_whole_catalog};
-use crate::parse::{SetValue, Statement, StatementKind, parse_one};
 use crate::prepare::{Action, Caches, PlanKey, Prepared, prepare_with_catalog};
 use crate::routines::Request;
-use crate::session::{SessionInfo, join_setting_values};
 
 /// Maximum memory of the plans that one statement remembers.
 const RECENT_PLANS_BYTES_MAX: usize = 16 << 20;

@@ -4,11 +4,11 @@
 
 use std::rc::Rc;
 
+use rockpool_catalog::Routine;
+use rockpool_catalog::session::{SessionInfo, lock_session_state};
 use rockpool_types::Result;
 
 use super::state::CallState;
-use crate::catalog::Routine;
-use crate::session::{SessionInfo, lock_session_state};
 
 /// A setting's name and value, and whether the change ends with the transaction.
 type Change = (String, String, bool);
@@ -69,7 +69,7 @@ impl CallState<'_> {
 
     pub(super) fn change_setting(&self, name: &str, value: &str, local: bool) -> Result<()> {
         SessionInfo::clone(&*self.session()?).set_for_routine(name, value)?;
-        crate::system::check_setting_name(name, self.root.session)?;
+        rockpool_plan::system::check_setting_name(name, self.root.session)?;
         self.root.eval_context().settings.set(name, value, local)?;
         self.session().map(drop)
     }

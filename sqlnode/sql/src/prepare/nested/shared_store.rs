@@ -7,13 +7,12 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
+use rockpool_catalog::session::{Limits, MemoryReservation};
+use rockpool_catalog::{Catalog, ROWS_KEY_TAG, sequence_of_epoch_key, table_of_key};
 use rockpool_types::{
     DatabaseId, Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError,
     SqlState, Store, StoreError,
 };
-
-use crate::catalog::{Catalog, ROWS_KEY_TAG, sequence_of_epoch_key, table_of_key};
-use crate::session::{Limits, MemoryReservation};
 
 type Stored<T> = Result<T, StoreError>;
 

@@ -3,13 +3,13 @@
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
+use rockpool_catalog::Catalog;
+use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, SqlError, SqlState};
 
 use super::cursors::Cursors;
 use super::plans::RecentPlans;
 use super::settings::NestedSession;
-use crate::catalog::Catalog;
-use crate::env::Runtime;
 use crate::prepare::Caches;
 
 /// Maximum number of routines and triggers that are running at once.

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_catalog::session::Row;
+use rockpool_plan::env::value_memory_bytes;
 use rockpool_plpgsql::{Slot, Sql, Step, Target};
 use rockpool_types::func::{RecordFields, resolve_function};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Frame, mismatch_error, null_error};
-use crate::bind::Shape;
-use crate::env::value_memory_bytes;
 use crate::routines::convert::{Typed, convert, is_row, record, with_types};
-use crate::session::Row;
 
 impl Frame<'_> {
     /// Gives a variable a type and a value of that type.
@@ -106,8 +106,12 @@ impl Frame<'_> {
                 let subscript =
                     |it: &Arc<Sql>| Ok(Value::Int4(self.eval_integer(it, "array subscript in assignment")? as i32));
                 let subscripts = subscripts.iter().map(subscript).collect::<Result<Vec<_>>>()?;
-                let part =
-                    self.replace_part((element, &crate::exec::eval_subscript(whole, &subscripts)), rest, value, slot)?;
+                let part = self.replace_part(
+                    (element, &rockpool_executor::eval_subscript(whole, &subscripts)),
+                    rest,
+                    value,
+                    slot,
+                )?;
                 self.with_element((ty.without_domain(), whole), subscripts, part)?
             }
         };

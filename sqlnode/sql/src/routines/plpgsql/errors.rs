@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::session::send_notice;
+use rockpool_plan::env::routine_signature;
 use rockpool_plpgsql::{Diagnostic, Handlers, Level, Raise, Sql, Statement, Target, state_by_name};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Flow, Frame, null_error};
-use crate::env::routine_signature;
 use crate::routines::executor::add_context;
-use crate::session::send_notice;
 
 /// The routine name that marks an error of RAISE, which a handler can catch whatever its code is.
 pub(crate) const RAISE_ROUTINE: &str = "exec_stmt_raise";

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_catalog::Routine;
 use rockpool_plpgsql::{Program, Slot, Sql};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
-use crate::bind::Shape;
-use crate::catalog::Routine;
 use crate::routines::convert::{Typed, convert, format_value};
 use crate::routines::executor::{CallMemory, Executor, Request};
 

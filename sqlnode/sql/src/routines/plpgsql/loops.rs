@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use rockpool_parser::FetchDirection;
 use rockpool_plpgsql::{Loop, Open, Query, Sql, Statement, Target};
 use rockpool_types::{Array, Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Flow, Frame, mismatch_error, null_error};
-use crate::parse::FetchDirection;
 use crate::routines::executor::Request;
 
 /// A running loop.

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
+use rockpool_binder::Shape;
+use rockpool_catalog::session::CommandTag;
+use rockpool_parser::FetchDirection;
 use rockpool_plpgsql::{CallArgument, Destination, Motion, Name, Open, Query, Slot, Sql, Target};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Frame, mismatch_error, null_error};
-use crate::bind::Shape;
-use crate::parse::FetchDirection;
 use crate::routines::convert::with_types;
 use crate::routines::executor::Request;
-use crate::session::CommandTag;
 
 impl Frame<'_> {
     pub(super) fn query_request(&self, query: &Query) -> Result<Request> {

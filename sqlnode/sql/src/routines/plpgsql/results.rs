@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use rockpool_plan::env::value_memory_bytes;
 use rockpool_plpgsql::{Query, Sql};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Frame, mismatch_error};
-use crate::env::value_memory_bytes;
 use crate::routines::convert::{Typed, convert, convert_row, is_row, record};
 
 impl Frame<'_> {

@@ -1,10 +1,10 @@
 //! Runs blocks, and dispatches their statements.
 
+use rockpool_binder::Shape;
 use rockpool_plpgsql::{Action, Block, Branch, Declaration, Statement, Target, TypeName};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Flow, Frame, Variable};
-use crate::bind::Shape;
 use crate::routines::convert::Typed;
 
 impl Frame<'_> {

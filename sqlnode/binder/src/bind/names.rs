@@ -1,0 +1,128 @@
+//! Binds references to columns and whole rows.
+
+use rockpool_catalog::is_system_column;
+use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_plan::Expr;
+use rockpool_types::{Result, SqlError, SqlState, Type, Value};
+use sqlparser::ast;
+
+use super::{Binder, ScopeColumn, ScopeTable};
+
+impl Binder<'_> {
+    /// Resolves a column name, qualified or not, searching from the innermost scope outwards.
+    pub(super) fn bind_column_name(&mut self, parts: &[ast::Ident]) -> Result<Expr> {
+        let position = parts.first().and_then(|ident| self.ident_position(ident));
+        let names: Vec<String> = parts.iter().map(case_fold_ident).collect();
+        let bound = match names.split_last() {
+            Some((column, [])) => self.bind_bare_name(column, parts[0].quote_style.is_some(), position),
+            Some((column, table)) => self.bind_qualified_name(table, column, position),
+            None => Err(SqlError::internal("a column name has no parts")),
+        };
+        let bound = match self.variables() {
+            Some(variables) => variables.choose(&names, bound),
+            None => bound,
+        };
+        bound.map_err(|error| error.at(position))
+    }
+
+    fn bind_bare_name(&mut self, name: &str, quoted: bool, position: Option<usize>) -> Result<Expr> {
+        for scope in self.scopes.iter().rev() {
+            if let Some(found) = scope.find_column(name)? {
+                return self.column_reference(found, position);
+            }
+            let mut tables = scope.tables.iter().filter(|table| table.oid.is_some() && is_system_column(name));
+            match (tables.next(), tables.next()) {
+                (Some(table), None) => return self.system_column(table, name),
+                (Some(_), Some(_)) => {
+                    return Err(SqlError::new(
+                        SqlState::AMBIGUOUS_COLUMN,
+                        format!("column reference \"{name}\" is ambiguous"),
+                    ));
+                }
+                (None, _) => {}
+            }
+        }
+        // A table name alone refers to the whole row, unless a column at any level has that name.
+        for scope in self.scopes.iter().rev() {
+            if let Some(found) = scope.find_table(None, name)? {
+                let row = found.whole_row(position.into());
+                return self.charge_expr_memory(&row).map(|()| row);
+            }
+        }
+        // The parser treats these as identifiers, because they are called without parentheses.
+        if !quoted && matches!(name, "current_schema" | "current_role") {
+            return self.resolve_scalar_function(name, vec![], position.into());
+        }
+        Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
+    }
+
+    fn bind_qualified_name(&self, table: &[String], name: &str, position: Option<usize>) -> Result<Expr> {
+        let entry = self.find_scope_table(table)?;
+        let mut named = entry.columns.iter().filter(|column| column.name == name);
+        match (named.next(), named.next()) {
+            (Some(column), None) => self.column_reference(column, position),
+            (Some(_), Some(_)) => {
+                Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous")))
+            }
+            (None, _) if entry.oid.is_some() && is_system_column(name) => self.system_column(entry, name),
+            (None, _) => {
+                let message = format!("column {}.{name} does not exist", entry.name.as_deref().unwrap_or_default());
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
+            }
+        }
+    }
+
+    pub(super) fn column_reference(&self, column: &ScopeColumn, position: Option<usize>) -> Result<Expr> {
+        column.value.iter().try_for_each(|value| self.charge_expr_memory(value))?;
+        Ok(column.to_expr(position.into()))
+    }
+
+    /// Returns the table of `name.*`.
+    pub(super) fn find_star_table(&self, name: &ast::ObjectName) -> Result<&ScopeTable> {
+        let parts = name_parts(name)?;
+        self.find_scope_table(&parts)
+            .or_else(|error| self.row_variable(&parts).ok_or(error))
+            .map_err(|error| error.at(self.name_position(name)))
+    }
+
+    /// Binds `name.*` as a value, which is the whole row.
+    pub(super) fn bind_star_as_row(&self, name: &ast::ObjectName) -> Result<Expr> {
+        let parts = name_parts(name)?;
+        if let Some(row) =
+            self.variables().filter(|_| self.find_scope_table(&parts).is_err()).and_then(|it| it.bind(&parts))
+        {
+            return row;
+        }
+        let row = self.find_star_table(name)?.whole_row(self.name_position(name).into());
+        self.charge_expr_memory(&row).map(|()| row)
+    }
+
+    pub(super) fn name_position(&self, name: &ast::ObjectName) -> Option<usize> {
+        name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident))
+    }
+
+    fn find_scope_table(&self, parts: &[String]) -> Result<&ScopeTable> {
+        let (schema, table) = match parts {
+            [table] => (None, table),
+            [schema, table] | [_, schema, table] => (Some(schema.as_str()), table),
+            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "improper qualified name")),
+        };
+        for scope in self.scopes.iter().rev() {
+            if let Some(found) = scope.find_table(schema, table)? {
+                return Ok(found);
+            }
+        }
+        Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{table}\"")))
+    }
+
+    fn system_column(&self, table: &ScopeTable, name: &str) -> Result<Expr> {
+        match (name, table.oid, table.xmax) {
+            ("xmax", _, Some(id)) => Ok(Expr::column(id, Type::Int8)),
+            ("tableoid", Some(oid), _) => {
+                Ok(table
+                    .null_if_missing(self.bind_leaf_oid(table)?.unwrap_or(Expr::Constant(Value::Oid(oid), Type::Oid))))
+            }
+            _ => Err(SqlError::unsupported(format!("the system column {name}"))),
+        }
+    }
+}

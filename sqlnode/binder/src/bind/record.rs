@@ -1,0 +1,169 @@
+//! Binds row values and their fields. The type `record` does not tell what the fields are, so they are derived from
+//! the expression that makes the record.
+
+use std::sync::Arc;
+
+use rockpool_parser::name::case_fold_ident;
+use rockpool_plan::{ColumnId, Expr, Intrinsic, Plan, Position, SubqueryKind};
+use rockpool_types::{Result, SqlError, SqlState, Type};
+use sqlparser::ast;
+
+use super::Binder;
+use super::expr::not;
+use super::select::OUTPUT_COLUMNS_MAX;
+
+/// The names and types of a record's fields.
+pub(super) type Fields = Arc<[(String, Type)]>;
+
+impl Binder<'_> {
+    /// Binds `ROW(a, b)` or `(a, b)`, in which `t.*` stands for the columns of `t`.
+    pub(super) fn bind_row_constructor(&mut self, items: &[&ast::Expr]) -> Result<Expr> {
+        let mut fields = Vec::new();
+        for item in items {
+            match item {
+                ast::Expr::QualifiedWildcard(name, _) => {
+                    for column in &self.find_star_table(name)?.columns {
+                        fields.push(self.column_reference(column, None)?);
+                    }
+                    if fields.len() > OUTPUT_COLUMNS_MAX {
+                        let message = format!("ROW expressions can have at most {OUTPUT_COLUMNS_MAX} entries");
+                        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+                    }
+                }
+                other => fields.push(self.bind_defaulting_to_text(other)?),
+            }
+        }
+        Ok(Expr::Record(fields, None))
+    }
+
+    /// Returns the fields of a record, or of the records in an array, if they are known before execution.
+    pub(super) fn fields_of(&self, expr: &Expr) -> Option<Fields> {
+        let ty = expr.ty();
+        if let Some(fields) = ty.fields() {
+            return Some(fields.names().iter().cloned().zip(fields.types().iter().cloned()).collect());
+        }
+        match expr {
+            Expr::Record(fields, names) => {
+                let name = |at: usize| names.as_ref().map_or_else(|| format!("f{}", at + 1), |names| names[at].clone());
+                Some(fields.iter().enumerate().map(|(at, field)| (name(at), field.ty())).collect())
+            }
+            Expr::Param(number, _) => self.variables()?.shapes.get(*number)?.fields.clone(),
+            Expr::Call { function, .. } if function.routine().is_some() => {
+                super::table_function::output_fields(function)
+            }
+            Expr::Column { id, .. } => self.record_fields.get(id).cloned(),
+            _ if expr.ty() != Type::Record && expr.ty().element() != Some(&Type::Record) => None,
+            Expr::Subscript { array, .. } => self.fields_of(array),
+            Expr::Subquery(subquery) => self.record_fields.get(subquery.plan.output_columns().first()?).cloned(),
+            Expr::Case { branches, otherwise, .. } => {
+                self.common_fields(branches.iter().map(|(_, then)| then).chain([otherwise.as_ref()]))
+            }
+            Expr::Coalesce(list, _) | Expr::Array(list, _) => self.common_fields(list.iter()),
+            _ => None,
+        }
+    }
+
+    /// Returns the fields that all of these records have, leaving out NULL literals.
+    pub(super) fn common_fields<'e>(&self, records: impl Iterator<Item = &'e Expr>) -> Option<Fields> {
+        let mut each =
+            records.filter(|record| !matches!(record, Expr::Constant(..))).map(|record| self.fields_of(record));
+        let first = each.next()??;
+        each.all(|other| other.is_some_and(|other| other.iter().map(|(_, ty)| ty).eq(first.iter().map(|(_, ty)| ty))))
+            .then_some(first)
+    }
+
+    pub(super) fn remember_fields(&mut self, column: ColumnId, fields: Option<Fields>) {
+        self.record_fields.extend(fields.map(|fields| (column, fields)));
+    }
+
+    /// Binds a field selection, `(t).a`.
+    pub(super) fn bind_field(&mut self, row: Expr, field: &ast::Expr, whole: &ast::Expr) -> Result<Expr> {
+        let ast::Expr::Identifier(field) = field else {
+            return Err(self.unsupported_error("this kind of field", whole));
+        };
+        let (name, pos, ty) = (case_fold_ident(field), self.ident_position(field), row.ty());
+        if ty != Type::Record && ty.fields().is_none() {
+            let message = format!("column notation .{name} applied to type {ty}, which is not a composite type");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos));
+        }
+        let Some(fields) = self.fields_of(&row) else {
+            return Err(SqlError::unsupported("selecting a field of an anonymous record").at(pos));
+        };
+        match fields.iter().position(|(other, _)| *other == name) {
+            Some(at) => Ok(select_field(&row, at, &fields)),
+            None => {
+                let message = format!("column \"{name}\" not found in data type {ty}");
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos))
+            }
+        }
+    }
+
+    /// Returns each field of a record with its name, or `None` if they are unknown.
+    pub(super) fn expand_record(&self, row: &Expr) -> Result<Option<Vec<(String, Expr)>>> {
+        let Some(fields) = self.fields_of(row).filter(|_| row.ty().element().is_none()) else { return Ok(None) };
+        let field = |(at, (name, _)): (usize, &(String, Type))| {
+            let field = select_field(row, at, &fields);
+            self.charge_expr_memory(&field).map(|()| (name.clone(), field))
+        };
+        let known = self.known_field_count(&row.ty()).unwrap_or(fields.len());
+        fields.iter().take(known).enumerate().map(field).collect::<Result<_>>().map(Some)
+    }
+
+    /// A row IS NOT NULL only if no field is NULL, so this is not the negation of IS NULL.
+    pub(super) fn bind_is_not_null(&mut self, ast: &ast::Expr) -> Result<Expr> {
+        let value = self.bind_defaulting_to_text(ast)?;
+        Ok(match self.expand_record(&value)? {
+            Some(fields) if fields.is_empty() && value.ty() != Type::Record => is_not_null(value),
+            Some(fields) => Expr::And(fields.into_iter().map(|(_, field)| is_not_null(field)).collect()),
+            None => not(Expr::IsNull(Box::new(value))),
+        })
+    }
+
+    /// Checks that two records have the same field types, since their fields are compared without casts.
+    pub(super) fn check_record_types_match(&self, left: &Expr, right: &Expr) -> Result<()> {
+        let (Some(lefts), Some(rights)) = (self.fields_of(left), self.fields_of(right)) else { return Ok(()) };
+        if lefts.len() != rights.len() {
+            let message = "cannot compare record types with different numbers of columns";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
+        }
+        match lefts.iter().zip(rights.iter()).find(|((_, left), (_, right))| !left.same_base(right)) {
+            None => Ok(()),
+            Some(((_, left), (_, right))) => {
+                let message = format!("cannot compare dissimilar column types {left} and {right}");
+                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+            }
+        }
+    }
+
+    /// Binds the value of `SET (a, b) = (SELECT ...)`, as one expression for each column.
+    pub(super) fn bind_subquery_fields(&mut self, query: &ast::Query, position: Position) -> Result<Vec<Expr>> {
+        let query = self.bind_expression_subquery(query)?;
+        if query.plan.is_volatile() && query.columns.len() > 1 {
+            return Err(SqlError::unsupported("a volatile subquery in a multiple assignment").at(position.get()));
+        }
+        let mut fields = Vec::new();
+        for column in &query.columns {
+            let columns = vec![(column.id, Expr::column(column.id, column.ty.clone()))];
+            let plan = Plan::Project { input: Box::new(query.plan.clone()), columns };
+            let field = self.subquery_expr(SubqueryKind::Scalar, plan, column.ty.clone(), position);
+            self.charge_expr_memory(&field)?;
+            fields.push(field);
+        }
+        Ok(fields)
+    }
+}
+
+fn select_field(row: &Expr, at: usize, fields: &Fields) -> Expr {
+    match row {
+        Expr::Record(values, _) => values[at].clone(),
+        _ => Expr::intrinsic(Intrinsic::Field(at), vec![row.clone()], fields[at].1.clone()),
+    }
+}
+
+/// Tests the value itself. Unlike IS NOT NULL, this does not look into the fields of a row.
+pub(super) fn is_not_null(value: Expr) -> Expr {
+    match value.ty() {
+        ty if ty == Type::Record || ty.fields().is_some() => not(Expr::Same(Box::new(value), Box::new(Expr::null(ty)))),
+        _ => not(Expr::IsNull(Box::new(value))),
+    }
+}

@@ -1,0 +1,766 @@
+//! The catalog: definitions of schemas, tables, views, indexes, constraints and sequences.
+//!
+//! It lives in the same store as the rows, one value per object, so schema changes are transactional. Every statement
+//! reads a *version key* and every schema change rewrites it. A transaction can't commit if the definitions that it was
+//! planned against have changed. The version is a counter plus a nonce, because two transactions may reach the same
+//! counter before one of them fails. The pair identifies one catalog uniquely, so sessions can share decoded catalogs
+//! (`rockpool_sql::Caches`) without ever seeing a failed transaction's changes.
+//!
+//! Rows store columns by position. A dropped column keeps its position and reads as NULL. A new column is appended, and
+//! older rows read it from the catalog. Every table has a primary index. Without a declared primary key, it is on a hidden row
+//! id column.
+//!
+//! Expressions are stored bound ([`StoredExpr`]), never as text, so renames and session settings can't change the
+//! meaning of a default or a check.
+
+mod access;
+mod access_storage;
+mod bytes;
+mod codec;
+mod collation;
+mod database;
+mod expression;
+mod inverted;
+mod job_progress;
+mod partition_bounds;
+mod partition_hash;
+mod partitions;
+mod routines;
+mod rows;
+mod statistics;
+mod statistics_cache;
+mod storage;
+mod table_lock;
+mod temporary;
+mod type_changes;
+mod types;
+mod user_type;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use rockpool_types::codec::InvertedClass;
+use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value, quote_identifier};
+
+pub use access::{
+    ANY_SCHEMA, AccessControl, Acl, DefaultAcl, Membership, ObjectAccess, ObjectClass, Policy, PolicyCondition,
+    RoleAccess, column_privileges,
+};
+pub use access_storage::REVOCATION_KEY;
+pub use bytes::{
+    CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, Writer,
+};
+pub use codec::write_expression;
+pub use collation::{Collation, DEFAULT_COLLATION_OID};
+pub use database::is_database_dropped;
+pub use database::{DEFAULT_TEMPLATE, Database, Databases, is_database_oid, main_database};
+pub use expression::{StoredExpr, read_node_tree};
+pub use inverted::{INVERTED_CLASSES, InvertedClassInfo, index_entry_keys, term_key};
+pub use job_progress::{JobPhase, JobProgress};
+pub use partition_bounds::{PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd};
+pub use partition_hash::is_hashable;
+pub use partitions::{BOUND_NODE_TREE, PARTITION_LEVELS_MAX};
+pub use routines::*;
+pub use rows::{
+    decode_columns, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, row_storage_key,
+};
+pub use statistics::{ColumnStatistics, TableStatistics, TableSummary};
+pub use statistics_cache::StatisticsCache;
+pub use storage::{
+    CONSTRAINT_COMMENT_COLUMN, CatalogVersion, CatalogWriter, Entry, ROWS_KEY_TAG, depend_on_whole_catalog,
+    dependency_keys, index_prefix, is_empty, read_version, renew_version, require_no_job, scan_raw_entries,
+    sequence_epoch_key, sequence_of_epoch_key, sequence_uncalled_key, sequence_value_key, table_busy_error,
+    write_sequence_epoch,
+};
+pub use storage::{VERSION_KEY, is_row_key, is_table_busy, table_key_range, table_of_key};
+pub use table_lock::table_lock_mode;
+pub use table_lock::{TableLocks, mark_table_written};
+use temporary::resolve_schema_name;
+pub use temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary_schema};
+pub use type_changes::TYPES_VERSION_KEY;
+pub use types::is_dangling;
+pub use user_type::{Domain, EnumLabel, TypeDefinition, UserType};
+pub use view::{CheckOption, View, ViewSource};
+
+/// The first OID for user objects. Lower OIDs are reserved for built-in objects, as in PostgreSQL.
+pub const FIRST_USER_OID: u32 = 16_384;
+pub const PUBLIC_SCHEMA_OID: u32 = 2_200;
+/// The built-in schemas and their OIDs.
+const BUILT_IN_SCHEMAS: &[(&str, u32)] = &[
+    (PG_CATALOG, 11),
+    ("public", PUBLIC_SCHEMA_OID),
+    (INFORMATION_SCHEMA, 13_000),
+    ("meta", 13_100),
+    ("system", 13_101),
+];
+/// The owner of built-in objects, and of those that were stored without one.
+pub const DEFAULT_OWNER: &str = "root";
+/// Maximum number of columns in a table, including dropped ones.
+pub const TABLE_COLUMNS_MAX: usize = 1_600;
+/// Maximum identifier length in bytes. PostgreSQL truncates at this length.
+pub const NAME_BYTES_MAX: usize = 63;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableColumn {
+    pub name: String,
+    /// The column's type, including its modifier.
+    pub ty: Type,
+    /// The OID of the column's collation, unless it is the default.
+    pub collation: Option<u32>,
+    pub not_null: bool,
+    pub default: Option<StoredExpr>,
+    /// The value in rows that were stored before the column was added: its default at that time.
+    pub missing: Value,
+    /// Set for a column declared `GENERATED ... AS IDENTITY`.
+    pub identity: Option<Identity>,
+    /// The expression from which every write computes the column's value. Only a hidden column's may read
+    /// another generated column, which then comes before it.
+    pub generated: Option<StoredExpr>,
+    /// True if the column was dropped. It keeps its position in stored rows.
+    pub dropped: bool,
+    /// True if queries can't see the column: the row id of a table without a primary key, or an indexed expression.
+    pub hidden: bool,
+}
+
+impl TableColumn {
+    /// Returns the expression that this column stores for an index, if that is its purpose.
+    pub fn indexed_expression(&self) -> Option<&StoredExpr> {
+        self.generated.as_ref().filter(|_| self.hidden)
+    }
+
+    /// Returns a visible, nullable column without a default.
+    pub fn new(name: String, ty: Type) -> Self {
+        TableColumn {
+            name,
+            ty,
+            collation: None,
+            not_null: false,
+            default: None,
+            missing: Value::Null,
+            identity: None,
+            generated: None,
+            dropped: false,
+            hidden: false,
+        }
+    }
+}
+
+/// Whether an identity column accepts explicit values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Identity {
+    /// `GENERATED ALWAYS`: explicit values are rejected.
+    Always,
+    /// `GENERATED BY DEFAULT`: explicit values are accepted.
+    ByDefault,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Index {
+    /// The index's OID, also used in storage keys.
+    pub id: u32,
+    /// The index's name, unique within the table's schema.
+    pub name: String,
+    /// Positions of the key columns in the table, in key order.
+    pub columns: Vec<usize>,
+    /// True if no two rows may have the same key.
+    pub unique: bool,
+    /// True for the index on the primary key or the hidden row id.
+    pub primary: bool,
+    /// True if the index backs a constraint, so that it can only be dropped with the constraint.
+    pub constraint: bool,
+    /// The predicate of a partial index.
+    pub predicate: Option<StoredExpr>,
+    /// Declared options per key column. Columns past the end of the list have none.
+    pub forms: Vec<IndexColumnOptions>,
+    /// Positions of the INCLUDE columns, stored only for display. Queries still read them from the row.
+    pub included: Vec<usize>,
+    /// When the index's unique constraint is checked.
+    pub deferral: Deferral,
+    /// True for `NULLS NOT DISTINCT`, under which keys that contain a NULL conflict too.
+    pub nulls_not_distinct: bool,
+}
+
+impl Index {
+    /// Returns true for a GIN index, which has an entry for each term of a row, and no order.
+    pub fn is_inverted(&self) -> bool {
+        self.forms.first().is_some_and(|form| form.inverted.is_some())
+    }
+
+    /// Returns true if the index can never have more than one entry for a key without NULLs. Point lookups rely on
+    /// this.
+    pub fn is_immediately_unique(&self) -> bool {
+        self.unique && self.deferral == Deferral::Never
+    }
+
+    /// Returns true if this index lets a foreign key reference the given columns, in any order.
+    pub fn can_be_referenced_by(&self, columns: &[usize]) -> bool {
+        self.is_immediately_unique()
+            && self.predicate.is_none()
+            && self.columns.len() == columns.len()
+            && self.columns.iter().all(|column| columns.contains(column))
+    }
+}
+
+/// The declared options of an index column. Entries are always stored ascending, and can be scanned in either
+/// direction.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IndexColumnOptions {
+    /// The operator class, unless it is the type's default.
+    pub class: Option<String>,
+    /// The OID of the declared collation. It is only shown: entries are ordered by bytes.
+    pub collation: Option<u32>,
+    pub descending: bool,
+    pub nulls_first: bool,
+    /// How the column is split into terms. Either all columns of an index have this, or none.
+    pub inverted: Option<InvertedClass>,
+}
+
+/// When a constraint is checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Deferral {
+    /// Not deferrable: always checked at the end of each statement.
+    #[default]
+    Never,
+    /// `DEFERRABLE`: checked at the end of each statement, unless SET CONSTRAINTS defers it to commit.
+    Immediate,
+    /// `DEFERRABLE INITIALLY DEFERRED`: checked at commit, unless SET CONSTRAINTS makes it immediate.
+    Deferred,
+}
+
+/// A foreign key's ON DELETE or ON UPDATE action.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReferentialAction {
+    /// Fails at the end of the statement if referencing rows remain.
+    NoAction,
+    /// Fails immediately if referencing rows exist.
+    Restrict,
+    /// Deletes the referencing rows, or updates them to the new key.
+    Cascade,
+    SetNull,
+    SetDefault,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ForeignKey {
+    /// The constraint's OID.
+    pub id: u32,
+    pub name: String,
+    /// Positions of the referencing columns.
+    pub columns: Vec<usize>,
+    /// The OID of the referenced table.
+    pub parent: u32,
+    /// Positions of the referenced columns.
+    pub parent_columns: Vec<usize>,
+    /// The action when a referenced row is deleted.
+    pub on_delete: ReferentialAction,
+    /// The action when a referenced key is updated.
+    pub on_update: ReferentialAction,
+    /// True for `MATCH FULL`, under which a key must have no NULL or only NULLs.
+    pub match_full: bool,
+    /// When the foreign key is checked.
+    pub deferral: Deferral,
+    /// False for `NOT VALID`: rows from before the constraint may violate it.
+    pub valid: bool,
+}
+
+/// A CHECK constraint.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Check {
+    /// The constraint's OID.
+    pub id: u32,
+    pub name: String,
+    pub condition: StoredExpr,
+    /// False for `NOT VALID`: rows from before the constraint may violate it.
+    pub valid: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Table {
+    /// The table's OID, also used in storage keys.
+    pub id: u32,
+    pub schema: String,
+    pub name: String,
+    /// All columns, including dropped and hidden ones.
+    pub columns: Vec<TableColumn>,
+    /// All indexes, starting with the primary index.
+    pub indexes: Vec<Index>,
+    pub foreign_keys: Vec<ForeignKey>,
+    pub checks: Vec<Check>,
+    /// The role that created the table.
+    pub owner: String,
+    /// The schema change that is running on this table. Its result is invisible until it ends.
+    pub job: Option<Arc<TableJob>>,
+    /// Set for a materialized view, and for a plain view, whose entry is that of a table without rows.
+    pub view: Option<Arc<View>>,
+    pub on_commit: OnCommit,
+}
+
+/// The definition of an online schema change. It is part of the table's entry, so every write to the table either knows
+/// of the job or fails to commit.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableJob {
+    /// An OID, which also names the job's [`JobProgress`].
+    pub id: u32,
+    /// The definition that replaces the table when the job succeeds. The job fills the indexes that only it has.
+    pub target: Table,
+    /// The steps that turn a row of the table into one of the target, in order.
+    pub conversions: Vec<ColumnConversion>,
+    /// The OIDs of the foreign keys being validated. The table already enforces them, as NO ACTION.
+    pub new_foreign_keys: Vec<u32>,
+    /// The old and new OID of each index that is rebuilt.
+    pub renumbered: Vec<(u32, u32)>,
+    /// The sequences of new serial and identity columns, with the positions of the columns that will own them.
+    pub new_sequences: Vec<(u32, usize)>,
+    pub session: JobSession,
+}
+
+/// An expression that computes a column's new value from the row.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ColumnConversion {
+    pub column: usize,
+    pub value: StoredExpr,
+    /// The definition of the row that `value` reads, which includes the statement's earlier changes.
+    pub input: Table,
+}
+
+/// The session context of the statement that started a job. Conversions use it, whichever session or node runs them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct JobSession {
+    pub user: String,
+    /// The start of the transaction, in microseconds since the Unix epoch.
+    pub time_us: i64,
+    pub search_path: Vec<String>,
+    pub settings: BTreeMap<String, String>,
+}
+
+impl TableJob {
+    /// Returns true if the job copies the rows of `table` to a new primary index.
+    pub fn rewrites(&self, table: &Table) -> bool {
+        self.target.primary_index().id != table.primary_index().id
+    }
+
+    pub fn converts(&self, column: usize) -> bool {
+        self.conversions.iter().any(|conversion| conversion.column == column)
+    }
+
+    /// Returns true if a row's copy has the same primary key as the row.
+    pub fn keeps_keys(&self, table: &Table) -> bool {
+        let columns = &self.target.primary_index().columns;
+        *columns == table.primary_index().columns && !columns.iter().any(|&column| self.converts(column))
+    }
+
+    /// Returns the secondary indexes that the job fills, with their positions in the target.
+    pub fn new_indexes<'a>(&'a self, table: &'a Table) -> impl Iterator<Item = (usize, &'a Index)> {
+        self.target.indexes.iter().enumerate().skip(1).filter(|(_, index)| !table.has_index(index.id))
+    }
+}
+
+impl Table {
+    pub fn is_plain_view(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| !view.materialized)
+    }
+
+    /// Returns PostgreSQL's word for this kind of relation, for error messages.
+    pub fn kind_name(&self) -> &'static str {
+        match &self.view {
+            None => "table",
+            Some(view) if view.materialized => "materialized view",
+            Some(_) => "view",
+        }
+    }
+
+    /// Names a feature of this definition that a node below cluster version 6 would misread, if there is one.
+    pub fn version_6_feature(&self) -> Option<&'static str> {
+        let not_valid = self.checks.iter().any(|check| !check.valid) || self.foreign_keys.iter().any(|key| !key.valid);
+        let features = [
+            (self.view.is_some(), "a view"),
+            (self.on_commit != OnCommit::PreserveRows, "ON COMMIT"),
+            (self.columns.iter().any(|column| column.generated.is_some()), "a generated column or expression index"),
+            (self.columns.iter().any(|column| column.ty.needs_version_6()), "a column of this type"),
+            (not_valid, "a NOT VALID constraint"),
+            (self.indexes.iter().any(|index| index.nulls_not_distinct), "NULLS NOT DISTINCT"),
+        ];
+        let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
+        own.or_else(|| self.job.as_ref()?.target.version_6_feature())
+    }
+
+    /// Like [`version_6_feature`](Self::version_6_feature), for cluster version 7.
+    pub fn version_7_feature(&self) -> Option<&'static str> {
+        let features = [
+            (self.columns.iter().any(|column| column.ty.needs_version_7()), "a column of this type"),
+            (
+                self.view.as_ref().is_some_and(|view| view.type_sources().next().is_some()),
+                "a view that uses a row type",
+            ),
+            (self.indexes.iter().any(Index::is_inverted), "a GIN index"),
+            (self.declared_collations().next().is_some(), "a collation"),
+        ];
+        let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
+        own.or_else(|| self.job.as_ref()?.target.version_7_feature())
+    }
+
+    /// Returns the OIDs of the collations of the columns and index keys, and of those that a view's query names.
+    pub fn declared_collations(&self) -> impl Iterator<Item = u32> {
+        let columns = self.columns.iter().filter(|column| !column.dropped).filter_map(|column| column.collation);
+        let keys = self.indexes.iter().flat_map(|index| &index.forms).filter_map(|form| form.collation);
+        columns.chain(keys).chain(self.view.iter().flat_map(|view| view.collations.values().copied()))
+    }
+
+    /// Returns the primary index, which stores the rows.
+    pub fn primary_index(&self) -> &Index {
+        &self.indexes[0]
+    }
+
+    pub fn has_index(&self, id: u32) -> bool {
+        self.indexes.iter().any(|index| index.id == id)
+    }
+
+    /// Returns the position of the user-visible column with this name.
+    pub fn column_position(&self, name: &str) -> Option<usize> {
+        self.columns.iter().position(|column| !column.dropped && !column.hidden && column.name == name)
+    }
+
+    /// Returns the user-visible columns with their positions.
+    pub fn visible_columns(&self) -> impl Iterator<Item = (usize, &TableColumn)> {
+        self.columns.iter().enumerate().filter(|(_, column)| !column.dropped && !column.hidden)
+    }
+
+    /// Returns true if the table has a declared primary key rather than a hidden row id.
+    pub fn has_primary_key(&self) -> bool {
+        !self.is_plain_view() && self.primary_index().columns.iter().all(|&column| !self.columns[column].hidden)
+    }
+
+    pub fn column_or_error(&self, name: &str) -> Result<usize> {
+        self.column_position(name).ok_or_else(|| {
+            let message = format!("column \"{name}\" of relation \"{}\" does not exist", self.name);
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+        })
+    }
+}
+
+/// A sequence definition. The counter has a separate key, so that advancing it does not change the catalog.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sequence {
+    /// The sequence's OID.
+    pub id: u32,
+    pub schema: String,
+    pub name: String,
+    pub increment: i64,
+    pub min: i64,
+    pub max: i64,
+    pub start: i64,
+    /// True if the sequence wraps around at its limit.
+    pub cycle: bool,
+    /// The table OID and position of the owning column. Dropping that column drops the sequence.
+    pub owned_by: Option<(u32, usize)>,
+    /// The declared integer type, which limits `min` and `max`.
+    pub ty: Type,
+    /// The declared CACHE option, stored only for display.
+    pub cache: i64,
+    /// The role that owns the sequence, unless a column does.
+    pub owner: String,
+}
+
+/// A schema, either built in or created by CREATE SCHEMA.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Schema {
+    /// The schema's OID.
+    pub id: u32,
+    pub name: String,
+    pub owner: String,
+}
+
+/// The table, view, index or sequence that a name resolves to.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Relation {
+    /// A table or a materialized view.
+    Table(Arc<Table>),
+    /// A plain view.
+    View(Arc<Table>),
+    /// An index, given as its table and its position among the table's indexes.
+    Index(Arc<Table>, usize),
+    Sequence(Arc<Sequence>),
+}
+
+impl Relation {
+    pub fn id(&self) -> u32 {
+        match self {
+            Relation::Table(table) | Relation::View(table) => table.id,
+            Relation::Index(table, at) => table.indexes[*at].id,
+            Relation::Sequence(sequence) => sequence.id,
+        }
+    }
+
+    /// Returns PostgreSQL's word for this kind of relation, for error messages.
+    pub fn kind_name(&self) -> &'static str {
+        match self {
+            Relation::Table(table) | Relation::View(table) => table.kind_name(),
+            Relation::Index(..) => "index",
+            Relation::Sequence(_) => "sequence",
+        }
+    }
+}
+
+/// A decoded snapshot of one catalog version.
+#[derive(Clone, Debug, Default)]
+pub struct Catalog {
+    pub version: CatalogVersion,
+    /// The node's statistics, which all versions of the catalog share.
+    pub statistics: StatisticsCache,
+    pub next_id: u32,
+    pub access: AccessControl,
+    /// The database that this catalog describes.
+    pub database: Database,
+    pub databases: Databases,
+    /// The main database's table `system.roles`, once it exists.
+    pub roles_table: Option<Table>,
+    schemas: BTreeMap<String, Schema>,
+    tables: BTreeMap<u32, Arc<Table>>,
+    types: types::Types,
+    sequences: BTreeMap<u32, Arc<Sequence>>,
+    names: BTreeMap<(String, String), Relation>,
+    pub partitions: partitions::Partitions,
+    /// The collations that are not built in.
+    pub collations: BTreeMap<u32, Collation>,
+    pub has_collated_columns: bool,
+    /// Comments, keyed by OID and column number (0 for the object itself).
+    comments: BTreeMap<(u32, u32), String>,
+    /// The catalog entries that are still stored in an earlier format.
+    pub outdated: BTreeSet<Entry>,
+    pub routines: Routines,
+}
+
+impl Catalog {
+    fn from_parts(
+        version: CatalogVersion,
+        next_id: u32,
+        schemas: Vec<Schema>,
+        tables: Vec<Table>,
+        sequences: Vec<Sequence>,
+    ) -> Self {
+        let mut catalog = Catalog { version, next_id: next_id.max(FIRST_USER_OID), ..Catalog::default() };
+        for (name, id) in BUILT_IN_SCHEMAS {
+            let schema = Schema { id: *id, name: name.to_string(), owner: DEFAULT_OWNER.to_owned() };
+            catalog.schemas.insert(name.to_string(), schema);
+        }
+        catalog.schemas.extend(schemas.into_iter().map(|schema| (schema.name.clone(), schema)));
+        for table in tables {
+            catalog.has_collated_columns |= table.columns.iter().any(|column| column.collation.is_some());
+            let table = Arc::new(table);
+            let key = |name: &str| (table.schema.clone(), name.to_string());
+            for (at, index) in table.indexes.iter().enumerate() {
+                if at > 0 || table.has_primary_key() {
+                    catalog.names.insert(key(&index.name), Relation::Index(table.clone(), at));
+                }
+            }
+            let relation = if table.is_plain_view() { Relation::View } else { Relation::Table };
+            catalog.names.insert(key(&table.name), relation(table.clone()));
+            catalog.tables.insert(table.id, table.clone());
+        }
+        for sequence in sequences {
+            let sequence = Arc::new(sequence);
+            let key = (sequence.schema.clone(), sequence.name.clone());
+            catalog.names.insert(key, Relation::Sequence(sequence.clone()));
+            catalog.sequences.insert(sequence.id, sequence);
+        }
+        catalog
+    }
+
+    /// Returns this catalog with its tables replaced by converted ones, recording which entries have an earlier format.
+    pub fn with_converted_tables(self, tables: Vec<Table>, outdated: BTreeSet<Entry>) -> Self {
+        let schemas = self.schemas.into_values().collect();
+        let sequences = self.sequences.into_values().map(Arc::unwrap_or_clone).collect();
+        let assembled = Catalog::from_parts(self.version, self.next_id, schemas, tables, sequences);
+        Catalog {
+            access: self.access,
+            database: self.database,
+            databases: self.databases,
+            roles_table: self.roles_table,
+            collations: self.collations,
+            comments: self.comments,
+            partitions: self.partitions,
+            types: self.types,
+            outdated,
+            ..assembled
+        }
+    }
+
+    /// Returns all schemas, ordered by name.
+    pub fn schemas(&self) -> impl Iterator<Item = &Schema> {
+        self.schemas.values()
+    }
+
+    /// Returns all tables and materialized views, ordered by OID.
+    pub fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables.values().filter(|table| !table.is_plain_view())
+    }
+
+    /// Returns all tables, materialized views and plain views, ordered by OID.
+    pub fn tables_and_views(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables.values()
+    }
+
+    /// Returns all plain and materialized views with their definitions, ordered by OID.
+    pub fn views(&self) -> impl Iterator<Item = (&Arc<Table>, &View)> {
+        self.tables.values().filter_map(|table| Some((table, table.view.as_deref()?)))
+    }
+
+    /// Returns the schema and name of a table, view, sequence or index.
+    pub fn name_by_id(&self, id: u32) -> Option<(&str, &str)> {
+        if let Some(table) = self.tables.get(&id) {
+            return Some((&table.schema, &table.name));
+        }
+        if let Some(sequence) = self.sequences.get(&id) {
+            return Some((&sequence.schema, &sequence.name));
+        }
+        self.tables().find_map(|table| {
+            Some((table.schema.as_str(), table.indexes.iter().find(|index| index.id == id)?.name.as_str()))
+        })
+    }
+
+    /// Returns a `regclass` constant that names a relation under any search path.
+    pub fn regclass_constant(&self, id: u32) -> Option<String> {
+        let (schema, name) = self.name_by_id(id)?;
+        let name = format!("{}.{}", quote_identifier(schema), quote_identifier(name));
+        Some(format!("'{}'::regclass", name.replace('\'', "''")))
+    }
+
+    /// Returns the text of a view's query, with the current names in its `regclass` constants.
+    pub fn view_query(&self, view: &View) -> String {
+        let (mut text, mut rest) = (String::new(), view.query.as_str());
+        for (written, id) in &view.constants {
+            if let (Some((before, after)), Some(current)) = (rest.split_once(written), self.regclass_constant(*id)) {
+                text.extend([before, &current]);
+                rest = after;
+            }
+        }
+        text + rest
+    }
+
+    /// Returns all sequences, ordered by OID.
+    pub fn sequences(&self) -> impl Iterator<Item = &Arc<Sequence>> {
+        self.sequences.values()
+    }
+
+    pub fn schema(&self, name: &str) -> Option<&Schema> {
+        self.schemas.get(name)
+    }
+
+    pub fn table_by_id(&self, id: u32) -> Option<&Arc<Table>> {
+        self.tables.get(&id)
+    }
+
+    /// Replaces the table with the same OID, to preview a schema change. The name index is not updated.
+    pub fn replace_table(&mut self, table: Table) {
+        self.tables.insert(table.id, Arc::new(table));
+    }
+
+    /// Returns the sequences that a table's columns own.
+    pub fn owned_sequences(&self, table: u32) -> impl Iterator<Item = &Arc<Sequence>> {
+        self.sequences().filter(move |sequence| sequence.owned_by.is_some_and(|(owner, _)| owner == table))
+    }
+
+    pub fn sequence_by_id(&self, id: u32) -> Option<&Arc<Sequence>> {
+        self.sequences.get(&id)
+    }
+
+    /// Returns the comment on an object (`column` is 0) or on a table's column (numbered from 1).
+    pub fn comment(&self, oid: u32, column: u32) -> Option<&str> {
+        self.comments.get(&(oid, column)).map(String::as_str)
+    }
+
+    /// Returns all comments, ordered by OID and column number.
+    pub fn comments(&self) -> impl Iterator<Item = (u32, u32, &str)> {
+        self.comments.iter().map(|((oid, column), text)| (*oid, *column, text.as_str()))
+    }
+
+    /// Looks up a relation by schema and name.
+    pub fn relation(&self, schema: &str, name: &str) -> Option<&Relation> {
+        self.names.get(&(schema.to_string(), name.to_string()))
+    }
+
+    /// Looks up a relation, using the search path if the name is unqualified.
+    pub fn resolve_relation(&self, parts: &[String], search_path: &[String]) -> Result<Option<&Relation>> {
+        match parts {
+            [name] => Ok(search_path.iter().find_map(|schema| self.relation(schema, name))),
+            [schema, name] | [_, schema, name] => Ok(self.relation(resolve_schema_name(schema, search_path)?, name)),
+            _ => {
+                let message = format!("improper qualified name (too many dotted names): {}", parts.join("."));
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+            }
+        }
+    }
+
+    /// Returns the foreign keys that reference a table, each with the table that declares it.
+    pub fn referencing_foreign_keys(&self, parent: u32) -> impl Iterator<Item = (&Arc<Table>, &ForeignKey)> {
+        self.tables
+            .values()
+            .flat_map(|table| table.foreign_keys.iter().map(move |key| (table, key)))
+            .filter(move |(_, key)| key.parent == parent)
+    }
+
+    /// Returns the schema and name for a new object. The default schema is the first existing one on the search path.
+    pub fn resolve_new_name(&self, parts: &[String], search_path: &[String]) -> Result<(String, String)> {
+        let (schema, name) = match parts {
+            [name] => {
+                let place = search_path
+                    .iter()
+                    .find(|schema| self.schemas.contains_key(*schema) && !is_temporary_schema(schema));
+                let missing =
+                    || SqlError::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in");
+                (place.ok_or_else(missing)?.clone(), name.clone())
+            }
+            [schema, name] | [_, schema, name] => (resolve_schema_name(schema, search_path)?.to_owned(), name.clone()),
+            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "improper qualified name")),
+        };
+        if !self.schemas.contains_key(&schema) {
+            let message = format!("schema \"{schema}\" does not exist");
+            return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
+        }
+        if schema == PG_CATALOG || schema == INFORMATION_SCHEMA {
+            let message = format!("permission denied to create \"{schema}.{name}\"");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+                .with_detail("System catalog modifications are currently disallowed."));
+        }
+        check_identifier_length(&name)?;
+        Ok((schema, name))
+    }
+
+    /// Returns the first name that is unused in the schema among `base`, `base1`, `base2`, ...
+    pub fn unused_name(&self, schema: &str, base: &str, taken: &[String]) -> String {
+        let mut name = truncate_name(base, NAME_BYTES_MAX).to_string();
+        let mut number = 0u32;
+        while self.relation(schema, &name).is_some() || taken.contains(&name) {
+            number += 1;
+            let suffix = number.to_string();
+            name = format!("{}{suffix}", truncate_name(base, NAME_BYTES_MAX - suffix.len()));
+        }
+        name
+    }
+}
+
+/// Rejects empty identifiers, and long ones that PostgreSQL would truncate.
+pub fn check_identifier_length(name: &str) -> Result<()> {
+    if name.is_empty() {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "zero-length delimited identifier"));
+    }
+    if name.len() > NAME_BYTES_MAX {
+        let message = format!("identifier \"{name}\" is longer than {NAME_BYTES_MAX} bytes");
+        return Err(SqlError::new(SqlState::NAME_TOO_LONG, message));
+    }
+    Ok(())
+}
+
+pub fn truncate_name(name: &str, bytes_max: usize) -> &str {
+    let mut end = name.len().min(bytes_max);
+    while !name.is_char_boundary(end) {
+        end -= 1;
+    }
+    &name[..end]
+}
+
+/// Returns true for the system column names that PostgreSQL reserves in every table.
+pub fn is_system_column(name: &str) -> bool {
+    matches!(name, "tableoid" | "xmin" | "cmin" | "xmax" | "cmax" | "ctid")
+}

@@ -1,0 +1,17 @@
+//! Functions, procedures, aggregates and triggers in the catalog.
+
+mod codec;
+mod lookup;
+mod routine;
+mod storage;
+mod trigger;
+mod types;
+
+pub use lookup::{INLINE_BLOCK_OID, Routines};
+pub use routine::{
+    Aggregate, CompiledBody, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions,
+    SupportFunction,
+};
+pub use storage::{deferred_trigger_prefix, depend_on_routines};
+pub use trigger::{BuiltInTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming};
+pub use types::{Polymorphism, RoutineType, routine_type_name};

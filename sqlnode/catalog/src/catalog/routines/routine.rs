@@ -1,0 +1,240 @@
+//! The definition of a function, procedure or aggregate.
+
+use std::sync::{Arc, OnceLock};
+
+use rockpool_plpgsql::{Program, Sql};
+use rockpool_types::Type;
+use rockpool_types::func::{RecordFields, Volatility};
+
+use super::types::{Polymorphism, RoutineType};
+use crate::catalog::StoredExpr;
+
+#[derive(Clone, Debug)]
+pub struct Routine {
+    pub id: u32,
+    pub schema: String,
+    pub name: String,
+    pub owner: String,
+    pub kind: RoutineKind,
+    pub parameters: Vec<Parameter>,
+    pub result: RoutineType,
+    pub returns_set: bool,
+    pub body: RoutineBody,
+    pub options: RoutineOptions,
+    /// The parsed body, which the first call fills in.
+    pub compiled: OnceLock<Arc<CompiledBody>>,
+}
+
+/// The properties that ALTER FUNCTION can change. Those from `leakproof` on are stored only for display.
+#[derive(Clone, Debug)]
+pub struct RoutineOptions {
+    pub volatility: Volatility,
+    pub strict: bool,
+    pub security_definer: bool,
+    /// The names and values of the SET clauses.
+    pub settings: Vec<(String, String)>,
+    pub leakproof: bool,
+    pub parallel: Parallel,
+    pub cost: f32,
+    pub rows: f32,
+}
+
+impl Default for RoutineOptions {
+    fn default() -> Self {
+        RoutineOptions {
+            volatility: Volatility::Volatile,
+            strict: false,
+            security_definer: false,
+            settings: vec![],
+            leakproof: false,
+            parallel: Parallel::Unsafe,
+            cost: 100.0,
+            rows: 1_000.0,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoutineKind {
+    Function,
+    Procedure,
+    Aggregate,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Parallel {
+    Safe,
+    Restricted,
+    Unsafe,
+}
+
+#[derive(Clone, Debug)]
+pub struct Parameter {
+    /// Empty for an unnamed parameter.
+    pub name: String,
+    pub mode: ParameterMode,
+    pub ty: RoutineType,
+    pub default: Option<StoredExpr>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ParameterMode {
+    In,
+    Out,
+    InOut,
+    Variadic,
+    /// A column of `RETURNS TABLE`.
+    Table,
+}
+
+#[derive(Clone, Debug)]
+pub enum RoutineBody {
+    Sql(String),
+    Plpgsql(String),
+    /// `RETURN` or `BEGIN ATOMIC`. Each piece of text is followed by the name of the object with that OID, if any.
+    Standard {
+        is_expression: bool,
+        pieces: Vec<(String, u32)>,
+    },
+    Aggregate(Aggregate),
+}
+
+#[derive(Clone, Debug)]
+pub struct Aggregate {
+    pub state: RoutineType,
+    pub initial: Option<String>,
+    pub transition: SupportFunction,
+    pub finish: Option<SupportFunction>,
+    /// Stored only for display.
+    pub combine: Option<SupportFunction>,
+}
+
+#[derive(Clone, Debug)]
+pub enum SupportFunction {
+    BuiltIn(String),
+    Routine(u32),
+}
+
+#[derive(Debug)]
+pub enum CompiledBody {
+    Sql(Vec<Arc<Sql>>),
+    Plpgsql(Program),
+}
+
+/// A routine's types in one call.
+#[derive(Debug)]
+pub struct CallTypes {
+    pub parameters: Vec<Type>,
+    pub result: Type,
+    /// The output parameters, if they form a record.
+    pub outputs: Option<RecordFields>,
+    pub polymorphism: Polymorphism,
+}
+
+impl RoutineKind {
+    pub fn name(self) -> &'static str {
+        match self {
+            RoutineKind::Function => "function",
+            RoutineKind::Procedure => "procedure",
+            RoutineKind::Aggregate => "aggregate",
+        }
+    }
+}
+
+impl Parallel {
+    pub const ALL: [Parallel; 3] = [Parallel::Safe, Parallel::Restricted, Parallel::Unsafe];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Parallel::Safe => "SAFE",
+            Parallel::Restricted => "RESTRICTED",
+            Parallel::Unsafe => "UNSAFE",
+        }
+    }
+}
+
+impl ParameterMode {
+    pub fn is_input(self) -> bool {
+        !matches!(self, ParameterMode::Out | ParameterMode::Table)
+    }
+
+    pub fn is_output(self) -> bool {
+        !matches!(self, ParameterMode::In | ParameterMode::Variadic)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            ParameterMode::In => "IN",
+            ParameterMode::Out | ParameterMode::Table => "OUT",
+            ParameterMode::InOut => "INOUT",
+            ParameterMode::Variadic => "VARIADIC",
+        }
+    }
+}
+
+impl Routine {
+    pub const PARAMETERS_MAX: usize = 100;
+
+    pub fn language(&self) -> &'static str {
+        match self.body {
+            RoutineBody::Sql(_) | RoutineBody::Standard { .. } => "sql",
+            RoutineBody::Plpgsql(_) => "plpgsql",
+            RoutineBody::Aggregate(_) => "internal",
+        }
+    }
+
+    pub fn inputs(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|parameter| parameter.mode.is_input())
+    }
+
+    pub fn outputs(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|parameter| parameter.mode.is_output())
+    }
+
+    pub fn input_types(&self) -> impl Iterator<Item = &RoutineType> {
+        self.inputs().map(|parameter| &parameter.ty)
+    }
+
+    pub fn aggregate(&self) -> Option<&Aggregate> {
+        if let RoutineBody::Aggregate(aggregate) = &self.body { Some(aggregate) } else { None }
+    }
+
+    /// Returns true if the result is a record of the output parameters.
+    pub fn returns_outputs_as_record(&self) -> bool {
+        self.outputs().count() > usize::from(self.kind != RoutineKind::Procedure)
+    }
+
+    /// Resolves the routine's types for the types of its inputs. Returns `None` if one stays undetermined.
+    pub fn call_types(&self, inputs: &[Type]) -> Option<CallTypes> {
+        let polymorphism = Polymorphism::deduce(self.input_types().zip(inputs))?;
+        let parameters: Vec<Type> =
+            self.parameters.iter().map(|it| polymorphism.apply(&it.ty)).collect::<Option<_>>()?;
+        let outputs = self.parameters.iter().zip(&parameters).filter(|(it, _)| it.mode.is_output()).zip(1..);
+        let outputs = outputs.map(|((it, ty), number)| {
+            (if it.name.is_empty() { format!("column{number}") } else { it.name.clone() }, ty.clone())
+        });
+        let outputs = self.returns_outputs_as_record().then(|| outputs.collect());
+        Some(CallTypes { result: polymorphism.apply(&self.result)?, parameters, outputs, polymorphism })
+    }
+
+    /// Returns the OIDs of the relations, routines and user-defined types that the definition refers to.
+    pub fn dependencies(&self) -> Vec<u32> {
+        let types =
+            self.parameters.iter().map(|it| &it.ty).chain([&self.result]).chain(self.aggregate().map(|it| &it.state));
+        let mut found: Vec<u32> = types.filter_map(|ty| Some(ty.as_sql()?.user_defined()?.oid)).collect();
+        found.extend(self.parameters.iter().flat_map(|it| &it.default).flat_map(StoredExpr::dependencies));
+        match &self.body {
+            RoutineBody::Standard { pieces, .. } => {
+                found.extend(pieces.iter().map(|(_, id)| *id).filter(|id| *id != 0))
+            }
+            RoutineBody::Aggregate(Aggregate { transition, finish, combine, .. }) => {
+                let functions = finish.iter().chain(combine).chain([transition]);
+                found.extend(
+                    functions.filter_map(|it| if let SupportFunction::Routine(id) = it { Some(*id) } else { None }),
+                );
+            }
+            RoutineBody::Sql(_) | RoutineBody::Plpgsql(_) => {}
+        }
+        found
+    }
+}

@@ -1,0 +1,85 @@
+//! Key-value encoding of rows and index entries.
+//!
+//! ```text
+//!   row           <table, primary index> primary key            ->  all columns
+//!   unique entry  <table, index> indexed columns                ->  primary key
+//!   other entry   <table, index> indexed columns, primary key   ->  primary key
+//! ```
+//!
+//! A unique index entry that contains a NULL can't conflict, so it is stored like a non-unique entry, unless the index
+//! is `NULLS NOT DISTINCT`.
+
+use rockpool_types::codec::{ColumnId, KeyOrder, RowReader, encode_key, encode_row};
+use rockpool_types::{Result, Value};
+
+use super::storage::TYPICAL_KEY_BYTES;
+use super::{Index, Table, index_prefix};
+
+/// Encodes a row's primary key columns, without the index prefix.
+pub fn encode_primary_key_columns(table: &Table, row: &[Value]) -> Result<Vec<u8>> {
+    let mut suffix = Vec::with_capacity(TYPICAL_KEY_BYTES);
+    for &column in &table.primary_index().columns {
+        encode_key(&row[column], KeyOrder::ASCENDING, &mut suffix)?;
+    }
+    Ok(suffix)
+}
+
+/// Returns the storage key of a row.
+pub fn row_storage_key(table: &Table, row: &[Value]) -> Result<Vec<u8>> {
+    let mut key = index_prefix(table.id, table.primary_index().id);
+    key.extend(encode_primary_key_columns(table, row)?);
+    Ok(key)
+}
+
+/// Returns the key of a row's index entry, and whether that key enforces uniqueness.
+pub fn index_entry_key(table: &Table, index: &Index, row: &[Value], suffix: &[u8]) -> Result<(Vec<u8>, bool)> {
+    let mut key = index_prefix(table.id, index.id);
+    let mut has_null = false;
+    for &column in &index.columns {
+        has_null |= row[column].is_null();
+        encode_key(&row[column], KeyOrder::ASCENDING, &mut key)?;
+    }
+    let exclusive = index.is_immediately_unique() && (!has_null || index.nulls_not_distinct);
+    if !exclusive {
+        key.extend(suffix);
+    }
+    Ok((key, exclusive))
+}
+
+/// Encodes a row for storage, omitting dropped columns.
+pub fn encode_stored_row(table: &Table, row: &[Value]) -> Result<Vec<u8>> {
+    let columns = table.columns.iter().zip(row).enumerate().filter(|(_, (column, _))| !column.dropped);
+    encode_row(columns.map(|(at, (_, value))| (ColumnId(at as u32), value)))
+}
+
+/// Decodes a stored row. Dropped columns read as NULL, and later ones as their value for older rows.
+pub fn decode_stored_row(table: &Table, bytes: &[u8]) -> Result<Vec<Value>> {
+    let (mut reader, mut row) = (RowReader::new(bytes)?, Vec::with_capacity(table.columns.len()));
+    for place in 0..table.columns.len() {
+        row.push(decode_column(table, place, &mut reader)?);
+    }
+    Ok(row)
+}
+
+/// Decodes the columns at the given ascending positions, passing each value to `take` with its index in that list.
+pub fn decode_columns<'p>(
+    table: &Table,
+    bytes: &[u8],
+    places: impl IntoIterator<Item = &'p usize>,
+    mut take: impl FnMut(usize, Value),
+) -> Result<()> {
+    let mut reader = RowReader::new(bytes)?;
+    for (at, place) in places.into_iter().enumerate() {
+        take(at, decode_column(table, *place, &mut reader)?);
+    }
+    Ok(())
+}
+
+#[inline]
+fn decode_column(table: &Table, place: usize, reader: &mut RowReader<'_>) -> Result<Value> {
+    let column = &table.columns[place];
+    if column.dropped {
+        return Ok(Value::Null);
+    }
+    Ok(reader.column(ColumnId(place as u32), &column.ty)?.unwrap_or_else(|| column.missing.clone()))
+}

@@ -1,0 +1,37 @@
+//! Collects the conditions by which the scan of a partitioned table can skip partitions.
+
+use rockpool_plan::env::Runtime;
+use rockpool_plan::{Access, ColumnId, KeyPart, KeyShape, Plan, Pruning, Scan};
+
+use super::sargable::ConstraintExtractor;
+
+pub(super) fn plan_pruning(mut plan: Plan, runtime: &Runtime<'_>) -> Plan {
+    super::for_each_operator(&mut plan, &mut |plan| {
+        if let Plan::Scan(scan) = plan
+            && runtime.catalog.partitions.is_partitioned(scan.table.id)
+        {
+            scan.pruning = pruning_for(scan, runtime.catalog.routing_columns(&scan.table));
+        }
+    });
+    plan
+}
+
+fn pruning_for(scan: &Scan, columns: Vec<usize>) -> Pruning {
+    let satisfied = match &scan.access {
+        Access::Index { satisfied: Some(satisfied), .. } => satisfied.as_slice(),
+        _ => &[],
+    };
+    let own: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
+    let extractor = ConstraintExtractor { scan, unknown: &own };
+    let conditions = scan.conditions.iter().chain(satisfied).filter(|condition| !condition.has_subquery());
+    let constraints: Vec<_> = conditions.flat_map(|condition| extractor.extract_constraints(condition)).collect();
+    let mut pruning = Pruning::default();
+    for column in columns {
+        let tests: Vec<_> = constraints.iter().filter(|it| it.place == column).map(|it| it.test.clone()).collect();
+        if !tests.is_empty() {
+            pruning.columns.push(column);
+            pruning.path.parts.push(KeyPart { tests, shape: KeyShape::Range(false, false) });
+        }
+    }
+    pruning
+}
