@@ -9,7 +9,7 @@ mod scan;
 mod write;
 
 pub(crate) use routing::TableRow;
-pub use routing::{is_within_bounds, partition_key, references_partition};
 pub(super) use routing::{convert_row, find_leaf, leaf_for_columns, matching_position};
+pub use routing::{is_within_bounds, partition_key, references_partition};
 pub(super) use scan::open_partitioned_scan;
 pub(super) use write::{check_bounds, route, route_update, stored_key, storing_table, write_updates_to_leaves};

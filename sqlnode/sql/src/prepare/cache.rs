@@ -1,0 +1,148 @@
+//! The caches of catalogs and plans.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use rockpool_binder::Variables;
+use rockpool_catalog::StatisticsCache;
+use rockpool_catalog::session::SessionInfo;
+use rockpool_catalog::{Catalog, CatalogVersion, read_version};
+use rockpool_executor::optimize::{Rules, enabled_rules};
+use rockpool_types::{Result, Store, Type};
+
+use super::prepared::Prepared;
+use crate::authorize::PlannedFor;
+use crate::compat;
+
+/// Maximum number of cached catalogs: the current one, plus the uncommitted ones of a few DDL transactions.
+const CACHED_CATALOGS_MAX: usize = 8;
+/// Maximum number of cached plans.
+const CACHED_PLANS_MAX: usize = 1_024;
+/// Maximum total memory of cached plans.
+const PLANS_BYTES_MAX: usize = 64 << 20;
+
+/// The settings that can affect how a literal is read or folded while a statement is planned.
+const LITERAL_SETTINGS: [&str; 6] =
+    ["intervalstyle", "datestyle", "timezone", "extra_float_digits", "bytea_output", "standard_conforming_strings"];
+
+/// The bounded catalog and plan caches shared by a node's sessions in one database. Clones share the same caches.
+#[derive(Clone, Debug, Default)]
+pub struct Caches(pub(super) Arc<DatabaseCaches>, pub(super) StatisticsCache);
+
+#[derive(Debug, Default)]
+pub(super) struct DatabaseCaches {
+    catalogs: Mutex<BTreeMap<CatalogVersion, Arc<Catalog>>>,
+    plans: Arc<Mutex<CacheState>>,
+}
+
+#[derive(Debug, Default)]
+struct CacheState {
+    plans: BTreeMap<PlanKey, (Arc<Prepared>, u64)>,
+    /// Total estimated memory of the cached plans.
+    plans_bytes: usize,
+    clock: u64,
+}
+
+/// The plan cache key: everything that a plan depends on.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PlanKey {
+    pub(super) text: String,
+    pub(super) version: CatalogVersion,
+    pub(super) search_path: Vec<String>,
+    pub(super) planned_for: PlannedFor,
+    pub(super) rules: Rules,
+    pub(super) cluster_version: Option<u64>,
+    /// The values of [`LITERAL_SETTINGS`].
+    pub(super) settings: [Option<String>; LITERAL_SETTINGS.len()],
+    pub(super) hints: Vec<Option<Type>>,
+    /// Set for the statement of a routine.
+    pub(super) variables: Option<Variables>,
+}
+
+impl PlanKey {
+    pub(super) fn new(text: &str, catalog: &Catalog, session: &SessionInfo, param_hints: &[Option<Type>]) -> Self {
+        PlanKey {
+            text: text.to_string(),
+            version: catalog.version,
+            search_path: rockpool_catalog::session::search_path(session),
+            settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
+            planned_for: PlannedFor::new(session),
+            rules: enabled_rules(session),
+            cluster_version: session.cluster_version(),
+            hints: param_hints.to_vec(),
+            variables: None,
+        }
+    }
+}
+
+impl Caches {
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Returns caches for another database, whose plans count towards the same limit.
+    pub fn for_other_database(&self) -> Self {
+        let caches = DatabaseCaches { catalogs: Mutex::default(), plans: Arc::clone(&self.0.plans) };
+        Caches(Arc::new(caches), StatisticsCache::default())
+    }
+
+    pub(crate) fn statistics(&self) -> &StatisticsCache {
+        &self.1
+    }
+
+    fn lock_state(&self) -> MutexGuard<'_, CacheState> {
+        self.0.plans.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    }
+
+    /// Returns the catalog that this transaction sees, decoding it on a cache miss.
+    pub(crate) fn get_or_load_catalog(&self, store: &dyn Store) -> Result<Arc<Catalog>> {
+        let version = read_version(store)?;
+        let lock_catalogs = || self.0.catalogs.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        if let Some(catalog) = lock_catalogs().get(&version) {
+            return Ok(catalog.clone());
+        }
+        let catalog = read_catalog_with(store, self.statistics())?;
+        let mut catalogs = lock_catalogs();
+        while catalogs.len() >= CACHED_CATALOGS_MAX {
+            catalogs.pop_first();
+        }
+        catalogs.insert(version, catalog.clone());
+        Ok(catalog)
+    }
+
+    pub(super) fn cached_plan(&self, key: &PlanKey) -> Option<Arc<Prepared>> {
+        let mut cache = self.lock_state();
+        cache.clock += 1;
+        let clock = cache.clock;
+        let (plan, used) = cache.plans.get_mut(key)?;
+        *used = clock;
+        Some(plan.clone())
+    }
+
+    pub(super) fn insert_plan(&self, key: PlanKey, plan: Arc<Prepared>) {
+        let mut cache = self.lock_state();
+        if plan.bytes() > PLANS_BYTES_MAX / 8 {
+            return;
+        }
+        while cache.plans.len() >= CACHED_PLANS_MAX || cache.plans_bytes + plan.bytes() > PLANS_BYTES_MAX {
+            // Evict the least recently used half of the plans at once, so that eviction is rare.
+            let mut uses: Vec<u64> = cache.plans.values().map(|(_, used)| *used).collect();
+            uses.sort_unstable();
+            let median = uses[uses.len() / 2];
+            cache.plans.retain(|_, (_, used)| *used > median);
+            cache.plans_bytes = cache.plans.values().map(|(plan, _)| plan.bytes()).sum();
+        }
+        cache.clock += 1;
+        let clock = cache.clock;
+        cache.plans_bytes += plan.bytes();
+        if let Some((before, _)) = cache.plans.insert(key, (plan, clock)) {
+            cache.plans_bytes -= before.bytes();
+        }
+    }
+}
+
+pub(super) fn read_catalog_with(store: &dyn Store, statistics: &StatisticsCache) -> Result<Arc<Catalog>> {
+    let mut catalog = compat::read_catalog(store)?;
+    catalog.statistics = statistics.clone();
+    Ok(Arc::new(catalog))
+}
