@@ -142,6 +142,7 @@ impl Binder<'_> {
             access: Access::Full,
             partial_indexes: vec![],
             direction: Direction::Forward,
+            mixed_order: vec![],
         }
     }
 

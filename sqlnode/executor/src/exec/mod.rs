@@ -25,6 +25,7 @@ mod lock;
 mod materialize;
 mod merge;
 mod merge_join;
+pub(crate) mod mixed_order;
 mod operators;
 mod partitions;
 mod read_ahead;

@@ -7,6 +7,7 @@ use rockpool_types::{Direction, Result, SqlError, ValueScan};
 
 use super::eval::Env;
 use super::inverted::Candidates;
+use super::mixed_order::MixedOrder;
 use super::reader::Reader;
 use super::scan_filter::ScanFilter;
 use super::spans::{Span, covers_whole_index, spans_for_paths};
@@ -38,6 +39,9 @@ struct Cursor<'a> {
     index: usize,
     filter: ScanFilter<'a>,
     spans: std::vec::IntoIter<Span>,
+    direction: Direction,
+    /// Supplies further spans, if the scan has a mixed order.
+    runs: Option<MixedOrder<'a>>,
     /// The unread entries of the current span.
     entries: Option<ValueScan<'a>>,
 }
@@ -57,10 +61,13 @@ fn open_cursor<'a>(scan: &'a Scan, frame: Option<&'a Frame<'a>>, ctx: &'a Contex
             }
         }
     };
+    let runs = (!scan.mixed_order.is_empty())
+        .then(|| MixedOrder::new(table, &table.indexes[index], &scan.mixed_order, std::mem::take(&mut found)));
     if scan.direction == Direction::Backward {
         found.reverse();
     }
-    Ok(Cursor { scan, ctx, index, filter: ScanFilter::new(scan, frame, ctx), spans: found.into_iter(), entries: None })
+    let filter = ScanFilter::new(scan, frame, ctx);
+    Ok(Cursor { scan, ctx, index, filter, spans: found.into_iter(), direction: scan.direction, runs, entries: None })
 }
 
 impl Cursor<'_> {
@@ -82,9 +89,14 @@ impl Cursor<'_> {
                 }
             }
             self.entries = None;
-            let Some(span) = self.spans.next() else { return Ok(false) };
+            let Some(span) = self.spans.next() else {
+                let Some(runs) = &mut self.runs else { return Ok(false) };
+                let Some((spans, direction)) = runs.next_run(self.ctx)? else { return Ok(false) };
+                (self.spans, self.direction) = (spans.into_iter(), direction);
+                continue;
+            };
             if !span.single {
-                self.entries = Some(snapshot::values(&span.start, &span.end, self.scan.direction, self.ctx)?);
+                self.entries = Some(snapshot::values(&span.start, &span.end, self.direction, self.ctx)?);
             } else if let Some(entry) = snapshot::get(&span.start, self.ctx)?
                 && accept(&entry)?
             {

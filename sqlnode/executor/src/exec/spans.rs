@@ -28,7 +28,7 @@ const NON_NULL_KEY_TAG: u8 = 0x02;
 pub(super) const NULL_KEY_TAG: u8 = 0x03;
 
 impl Span {
-    fn range(start: Vec<u8>, end: Vec<u8>) -> Span {
+    pub(super) fn range(start: Vec<u8>, end: Vec<u8>) -> Span {
         Span { start, end, point: false, single: false }
     }
 

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use rockpool_plan::{Access, ColumnId, CompareOp, Expr, Join, JoinKind, Plan, Strategy};
 use rockpool_types::Type;
+use rockpool_types::codec::KeyOrder;
 
 use super::access::SINGLE_ROW_SCORE;
 use super::cost::rows_needed;
@@ -25,7 +26,7 @@ use super::selectivity::Estimator;
 /// A LIMIT above the joins: only this many rows are read, if they come in this order.
 pub(super) struct RowGoal {
     rows: f64,
-    order: Vec<(ColumnId, bool)>,
+    order: Vec<(ColumnId, KeyOrder)>,
 }
 
 pub(super) fn plan_joins(mut plan: Plan, goal: Option<RowGoal>, estimator: &Estimator<'_>) -> Plan {

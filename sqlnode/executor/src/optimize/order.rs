@@ -3,8 +3,10 @@
 use rockpool_plan::env::Runtime;
 use rockpool_plan::{Access, ColumnId, Expr, JoinKind, KeyPath, Plan, Scan, SortKey, Strategy};
 use rockpool_types::Direction;
+use rockpool_types::codec::KeyOrder;
 
 use super::access::{AccessPath, apply_access_path, best_path_for_index, revert_to_full_scan};
+use crate::exec::mixed_order::is_stored_order;
 
 pub(super) fn optimize_sorts(plan: Plan, _runtime: &Runtime<'_>) -> Plan {
     remove_redundant_sorts(plan, false)
@@ -24,7 +26,7 @@ fn remove_redundant_sorts(mut plan: Plan, limited: bool) -> Plan {
         }
         Plan::Sort { input, keys, top } => {
             let mut input = remove_redundant_sorts(*input, false);
-            let wanted: Option<Vec<(ColumnId, bool)>> = keys.iter().map(plain_column_sort_key).collect();
+            let wanted: Option<Vec<(ColumnId, KeyOrder)>> = keys.iter().map(plain_column_sort_key).collect();
             match wanted {
                 Some(wanted) if try_use_index_order(&mut input, &wanted, limited) => input,
                 _ => Plan::Sort { input: Box::new(input), keys, top },
@@ -42,16 +44,16 @@ fn remove_redundant_sorts(mut plan: Plan, limited: bool) -> Plan {
     }
 }
 
-/// Returns a sort key's column and direction, if it is a plain column with the NULL ordering of an index.
-pub(super) fn plain_column_sort_key(key: &SortKey) -> Option<(ColumnId, bool)> {
+/// Returns a sort key's column and order, if it is a plain column.
+pub(super) fn plain_column_sort_key(key: &SortKey) -> Option<(ColumnId, KeyOrder)> {
     match &key.expr {
-        Expr::Column { id, .. } if key.nulls_first == key.descending => Some((*id, key.descending)),
+        Expr::Column { id, .. } => Some((*id, KeyOrder { descending: key.descending, nulls_first: key.nulls_first })),
         _ => None,
     }
 }
 
 /// Tries to make a plan return rows in the wanted order without sorting. Returns true on success.
-pub(super) fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, bool)], limited: bool) -> bool {
+pub(super) fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, KeyOrder)], limited: bool) -> bool {
     match plan {
         Plan::Filter { input, .. } => try_use_index_order(input, wanted, limited),
         Plan::Project { input, columns } => {
@@ -70,37 +72,50 @@ pub(super) fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, bool)], 
 
 /// Expresses an order in terms of a projection's input, if its columns are only passed on.
 pub(super) fn order_before_projection(
-    wanted: &[(ColumnId, bool)],
+    wanted: &[(ColumnId, KeyOrder)],
     columns: &[(ColumnId, Expr)],
-) -> Option<Vec<(ColumnId, bool)>> {
-    let inner = |(id, descending): &(ColumnId, bool)| match columns.iter().find(|(column, _)| column == id)? {
-        (_, Expr::Column { id, .. }) => Some((*id, *descending)),
+) -> Option<Vec<(ColumnId, KeyOrder)>> {
+    let inner = |(id, order): &(ColumnId, KeyOrder)| match columns.iter().find(|(column, _)| column == id)? {
+        (_, Expr::Column { id, .. }) => Some((*id, *order)),
         _ => None,
     };
     wanted.iter().map(inner).collect()
 }
 
-fn provide_order_by_scan(scan: &mut Scan, wanted: &[(ColumnId, bool)], limited: bool) -> bool {
-    let Some(descending) = wanted.first().map(|(_, descending)| *descending) else { return true };
-    if wanted.iter().any(|(_, other)| *other != descending) {
-        return false;
-    }
+fn provide_order_by_scan(scan: &mut Scan, wanted: &[(ColumnId, KeyOrder)], limited: bool) -> bool {
+    let Some(descending) = wanted.first().map(|(_, order)| order.descending) else { return true };
     let place = |id: &ColumnId| scan.columns.iter().find(|(column, _)| column == id).map(|(_, place)| *place);
     let Some(places) = wanted.iter().map(|(id, _)| place(id)).collect::<Option<Vec<_>>>() else { return false };
+    let is_mixed = wanted.iter().any(|(_, order)| order.descending != descending || !is_stored_order(*order));
+    // A mixed order takes seeks for each value of the leading columns. For all rows, sorting is faster.
+    if is_mixed && (!limited || scan.is_partitioned) {
+        return false;
+    }
     let chosen = match &scan.access {
         Access::Index { index, paths, .. } => {
             index_yields_order(scan, *index, paths, &places) || switch_to_ordered_index(scan, &places, limited)
         }
-        Access::Inverted(_) => !descending && index_yields_order(scan, 0, &[KeyPath::default()], &places),
+        Access::Inverted(_) => !descending && !is_mixed && index_yields_order(scan, 0, &[KeyPath::default()], &places),
         Access::Full => {
             index_yields_order(scan, 0, &[KeyPath::default()], &places)
                 || (limited && switch_to_ordered_index(scan, &places, true))
         }
     };
-    if chosen && descending {
-        scan.direction = Direction::Backward;
+    if chosen {
+        // This replaces the order of a subquery's own ORDER BY.
+        scan.direction = if descending { Direction::Backward } else { Direction::Forward };
+        scan.mixed_order = if is_mixed { index_column_orders(scan, &places, wanted) } else { vec![] };
     }
     chosen
+}
+
+/// Returns the wanted order of each column of a scan's index, up to the last one that has any.
+fn index_column_orders(scan: &Scan, places: &[usize], wanted: &[(ColumnId, KeyOrder)]) -> Vec<KeyOrder> {
+    let index = if let Access::Index { index, .. } = scan.access { index } else { 0 };
+    let columns = &scan.table.indexes[index].columns;
+    let count = columns.iter().rposition(|column| places.contains(column)).map_or(0, |last| last + 1);
+    let order = |column| places.iter().position(|place| place == column).map_or(KeyOrder::ASCENDING, |at| wanted[at].1);
+    columns[..count].iter().map(order).collect()
 }
 
 /// Returns true if scanning an index with the key conditions in `paths` yields rows sorted by the given columns.

@@ -321,7 +321,11 @@ fn format_scan(scan: &Scan, names: &Names) -> String {
         true => table.name.clone(),
         false => format!("{} {}", table.name, scan.alias),
     };
-    let back = if scan.direction == Direction::Backward { " backward" } else { "" };
+    let back = match scan.direction {
+        _ if !scan.mixed_order.is_empty() => " in mixed order",
+        Direction::Backward => " backward",
+        Direction::Forward => "",
+    };
     let mut line = match &scan.access {
         Access::Full => format!("Full Scan{back} on {on}"),
         Access::Inverted(condition) => {

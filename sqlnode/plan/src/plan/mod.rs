@@ -46,6 +46,7 @@ pub use window::{
     FrameBound, FrameExclusion, FrameUnits, Ranking, Window, WindowBuiltin, WindowCall, WindowFrame, WindowFunction,
 };
 
+use rockpool_types::codec::KeyOrder;
 use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Direction, LockReason, RowLockStrength, Type};
 
@@ -203,6 +204,8 @@ pub struct Scan {
     /// The positions of the partial indexes that hold every row that the query needs.
     pub partial_indexes: Vec<usize>,
     pub direction: Direction,
+    /// The order of each leading column of the index, if no single direction gives the wanted order. Otherwise empty.
+    pub mixed_order: Vec<KeyOrder>,
     /// True if the rows are those of the table's partitions.
     pub is_partitioned: bool,
     pub pruning: Pruning,
