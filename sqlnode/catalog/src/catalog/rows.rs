@@ -54,32 +54,27 @@ pub fn encode_stored_row(table: &Table, row: &[Value]) -> Result<Vec<u8>> {
 
 /// Decodes a stored row. Dropped columns read as NULL, and later ones as their value for older rows.
 pub fn decode_stored_row(table: &Table, bytes: &[u8]) -> Result<Vec<Value>> {
-    let (mut reader, mut row) = (RowReader::new(bytes)?, Vec::with_capacity(table.columns.len()));
-    for place in 0..table.columns.len() {
-        row.push(decode_column(table, place, &mut reader)?);
-    }
+    let mut row = vec![Value::Null; table.columns.len()];
+    decode_columns(table, bytes, (0..table.columns.len()).map(|place| (place, place)), &mut row)?;
     Ok(row)
 }
 
-/// Decodes the columns at the given ascending positions, passing each value to `take` with its index in that list.
-pub fn decode_columns<'p>(
+/// Decodes some columns into `row`. `columns` gives each one's position there and in the table, which must ascend.
+#[inline]
+pub fn decode_columns(
     table: &Table,
     bytes: &[u8],
-    places: impl IntoIterator<Item = &'p usize>,
-    mut take: impl FnMut(usize, Value),
+    columns: impl IntoIterator<Item = (usize, usize)>,
+    row: &mut [Value],
 ) -> Result<()> {
     let mut reader = RowReader::new(bytes)?;
-    for (at, place) in places.into_iter().enumerate() {
-        take(at, decode_column(table, *place, &mut reader)?);
+    for (slot, place) in columns {
+        let (column, value) = (&table.columns[place], &mut row[slot]);
+        if column.dropped {
+            *value = Value::Null;
+        } else if !reader.column_into(ColumnId(place as u32), &column.ty, value)? {
+            *value = column.missing.clone();
+        }
     }
     Ok(())
-}
-
-#[inline]
-fn decode_column(table: &Table, place: usize, reader: &mut RowReader<'_>) -> Result<Value> {
-    let column = &table.columns[place];
-    if column.dropped {
-        return Ok(Value::Null);
-    }
-    Ok(reader.column(ColumnId(place as u32), &column.ty)?.unwrap_or_else(|| column.missing.clone()))
 }

@@ -21,6 +21,8 @@ use super::{Context, Frame, Rows, for_each_row};
 
 struct AggregateState {
     accumulator: Box<dyn Accumulator>,
+    /// True if every row goes straight to the accumulator, which does not grow.
+    is_plain: bool,
     /// The distinct arguments of a DISTINCT aggregate. They are accumulated at the end, in sorted order.
     seen: BTreeSet<Row>,
     /// Sort keys and arguments of an aggregate with ORDER BY.
@@ -135,8 +137,10 @@ impl<'a> Aggregator<'a> {
         self.memory.charge(row_bytes(key) + STATE_BYTES * self.calls.len())?;
         let mut states = Vec::with_capacity(self.calls.len());
         for (_, call) in self.calls {
+            let accumulator = call.function.accumulator()?;
             states.push(AggregateState {
-                accumulator: call.function.accumulator()?,
+                is_plain: call.filter.is_none() && !call.distinct && call.order.is_empty() && !accumulator.keeps_rows(),
+                accumulator,
                 seen: BTreeSet::new(),
                 ordered: vec![],
             });
@@ -147,27 +151,35 @@ impl<'a> Aggregator<'a> {
     fn update(&mut self, states: &mut [AggregateState], row: &[Value]) -> Result<()> {
         let (env, ctx) = (Env::new(row, self.frame), self.ctx);
         for ((_, call), state) in self.calls.iter().zip(states) {
-            if !all_true(call.filter.as_slice(), env, ctx)? {
-                continue;
+            if state.is_plain {
+                state.accumulator.update(eval_or_borrow(&mut self.args, &call.args, env, ctx)?, &ctx.eval)?;
+            } else if all_true(call.filter.as_slice(), env, ctx)? {
+                self.update_or_collect(call, state, env)?;
             }
-            let args = eval_or_borrow(&mut self.args, &call.args, env, ctx)?;
-            if call.distinct {
-                if state.seen.contains(args) {
-                    continue;
-                }
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn update_or_collect(&mut self, call: &AggregateCall, state: &mut AggregateState, env: Env<'_>) -> Result<()> {
+        let ctx = self.ctx;
+        let args = eval_or_borrow(&mut self.args, &call.args, env, ctx)?;
+        if call.distinct {
+            if state.seen.contains(args) {
+                return Ok(());
+            }
+            self.memory.charge(row_bytes(args))?;
+            state.seen.insert(args.to_vec());
+        }
+        if !call.order.is_empty() {
+            let keys = eval_each(call.order.iter().map(|key| &key.expr), env, ctx)?;
+            self.memory.charge(row_bytes(&keys) + row_bytes(args))?;
+            state.ordered.push((keys, args.to_vec()));
+        } else if !call.distinct {
+            if state.accumulator.keeps_rows() {
                 self.memory.charge(row_bytes(args))?;
-                state.seen.insert(args.to_vec());
             }
-            if !call.order.is_empty() {
-                let keys = eval_each(call.order.iter().map(|key| &key.expr), env, ctx)?;
-                self.memory.charge(row_bytes(&keys) + row_bytes(args))?;
-                state.ordered.push((keys, args.to_vec()));
-            } else if !call.distinct {
-                if state.accumulator.keeps_rows() {
-                    self.memory.charge(row_bytes(args))?;
-                }
-                state.accumulator.update(args, &ctx.eval)?;
-            }
+            state.accumulator.update(args, &ctx.eval)?;
         }
         Ok(())
     }

@@ -74,6 +74,7 @@ pub(super) fn open_project<'a>(
 }
 
 /// Evaluates expressions into `buffer`, except that a single column is borrowed from its row.
+#[inline]
 pub(super) fn eval_or_borrow<'v>(
     buffer: &'v mut Row,
     exprs: &'v [Expr],

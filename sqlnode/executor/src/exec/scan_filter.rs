@@ -29,8 +29,7 @@ pub(super) struct ScanFilter<'a> {
 /// Columns to decode, and the test that follows.
 struct Stage<'a> {
     /// The columns' positions in the scan's row and in the table.
-    slots: Vec<usize>,
-    places: Vec<usize>,
+    columns: Vec<(usize, usize)>,
     test: Test<'a>,
 }
 
@@ -58,11 +57,11 @@ impl<'a> ScanFilter<'a> {
             if self.row_count == STAGED_ROWS_MIN {
                 self.prepare_stages();
             }
-            decode_columns(table, bytes, columns.iter().map(|(_, place)| place), |at, value| row[at] = value)?;
+            decode_columns(table, bytes, columns.iter().map(|(_, place)| *place).enumerate(), row)?;
             return all_true(conditions, Env::new(row, self.frame), self.ctx);
         }
-        for Stage { slots, places, test } in &self.stages {
-            decode_columns(table, bytes, places, |at, value| row[slots[at]] = value)?;
+        for Stage { columns, test } in &self.stages {
+            decode_columns(table, bytes, columns.iter().copied(), row)?;
             let passes = match test {
                 Test::Conditions([]) => true,
                 Test::Conditions(conditions) => all_true(conditions, Env::new(row, self.frame), self.ctx)?,
@@ -77,10 +76,13 @@ impl<'a> ScanFilter<'a> {
         Ok(true)
     }
 
+    #[cold]
     fn prepare_stages(&mut self) {
         let Scan { columns, conditions, .. } = self.scan;
-        let stage =
-            |slots: Vec<usize>, test| Stage { places: slots.iter().map(|at| columns[*at].1).collect(), slots, test };
+        let stage = |slots: Vec<usize>, test| Stage {
+            columns: slots.into_iter().map(|at| (at, columns[at].1)).collect(),
+            test,
+        };
         let mut undecoded: Vec<usize> = (0..columns.len()).collect();
         for condition in conditions {
             let read = condition.referenced_columns();

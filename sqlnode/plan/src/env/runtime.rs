@@ -254,6 +254,7 @@ impl<'a> Runtime<'a> {
         self.charge_memory_bytes(row_bytes(row))
     }
 
+    #[inline]
     pub fn charge_memory_bytes(&self, bytes: usize) -> Result<()> {
         let used = self.used_bytes.get() + bytes;
         self.used_bytes.set(used);
@@ -288,6 +289,7 @@ impl<'a> Runtime<'a> {
     }
 
     /// Charges a large temporary value to the memory budget until the enclosing `with_temporaries` call returns.
+    #[inline]
     pub fn charge_temporary(&self, value: &Value) -> Result<()> {
         let bytes = large_value_bytes(value);
         if bytes == 0 {
@@ -298,6 +300,7 @@ impl<'a> Runtime<'a> {
     }
 
     /// Releases the memory charge for rows that are no longer buffered.
+    #[inline]
     pub fn release_memory(&self, bytes: usize) {
         self.used_bytes.set(self.used_bytes.get().saturating_sub(bytes));
     }
@@ -329,6 +332,7 @@ impl<'a> Runtime<'a> {
     }
 
     /// Fails if the statement was cancelled. Call this for every row, since one row can take long.
+    #[inline]
     pub fn count_row_and_check_cancel(&self) -> Result<()> {
         let cancelled = self.session.limits.cancel.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
         if cancelled { self.eval_context().check_cancel() } else { Ok(()) }
@@ -336,6 +340,7 @@ impl<'a> Runtime<'a> {
 }
 
 /// Cheaply estimates a value's memory size, but returns 0 for values of up to 4 KiB.
+#[inline]
 pub fn large_value_bytes(value: &Value) -> usize {
     let bytes = match value {
         Value::Text(text) => text.len(),

@@ -55,7 +55,7 @@ impl Batch<'_> {
             }
             let row = loop {
                 let mut row = vec![Value::Null; table.columns.len()];
-                decode_columns(table, bytes, &places, |at, value| row[places[at]] = value)?;
+                decode_columns(table, bytes, places.iter().map(|&place| (place, place)), &mut row)?;
                 let converted = rows.convert(row, || self.rows_before + done as i64, store, runtime);
                 let Some(wanted) = runtime.root().sequence_request.take() else { break converted? };
                 let rows_left = u32::try_from(stored.len() - done + 1).unwrap_or(u32::MAX);

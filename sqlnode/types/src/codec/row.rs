@@ -88,14 +88,28 @@ impl<'a> RowReader<'a> {
     /// Skips to a column and decodes it. Returns `None` if the row lacks it. Ids must ascend from call to call.
     #[inline]
     pub fn column(&mut self, id: ColumnId, ty: &Type) -> Result<Option<Value>> {
+        let mut value = Value::Null;
+        Ok(self.column_into(id, ty, &mut value)?.then_some(value))
+    }
+
+    /// Like [`column`](Self::column), but overwrites `value`. Returns false if the row lacks the column.
+    #[inline]
+    pub fn column_into(&mut self, id: ColumnId, ty: &Type, value: &mut Value) -> Result<bool> {
         // Most columns have an id and a length of one byte each.
         while let [head @ 0..0x80, length @ 0..0x80, rest @ ..] = self.rest
             && head & 1 == 0
-            && u32::from(head >> 1) < id.0
-            && let Some(rest) = rest.get(usize::from(*length)..)
+            && u32::from(head >> 1) <= id.0
+            && let Some((bytes, rest)) = rest.split_at_checked(usize::from(*length))
         {
             self.rest = rest;
+            if u32::from(head >> 1) == id.0 {
+                return decode_value_into(bytes, ty, value).map(|()| true);
+            }
         }
+        Ok(self.search_column(id, ty)?.map(|found| *value = found).is_some())
+    }
+
+    fn search_column(&mut self, id: ColumnId, ty: &Type) -> Result<Option<Value>> {
         loop {
             let before = self.rest;
             match self.next().transpose()? {
@@ -169,6 +183,7 @@ fn write_zigzag_varint(value: i64, out: &mut Vec<u8>) {
     write_varint(((value << 1) ^ (value >> 63)) as u64, out);
 }
 
+#[inline]
 fn read_zigzag_varint(bytes: &mut &[u8]) -> Result<i64> {
     let value = read_varint(bytes)?;
     Ok((value >> 1) as i64 ^ -((value & 1) as i64))
@@ -293,6 +308,21 @@ fn encode_json(json: &Json, out: &mut Vec<u8>) {
 
 fn exact_bytes<const N: usize>(bytes: &[u8]) -> Result<[u8; N]> {
     bytes.try_into().map_err(|_| corrupted_row_error())
+}
+
+/// Like [`decode_value`], but reuses what it can of `value`, which in a scan comes from the row before.
+#[inline]
+fn decode_value_into(bytes: &[u8], ty: &Type, value: &mut Value) -> Result<()> {
+    let mut rest = bytes;
+    match (ty, &mut *value) {
+        (Type::Int4, Value::Int4(number)) | (Type::Date, Value::Date(number)) => {
+            *number = read_zigzag_varint(&mut rest)?.try_into().map_err(|_| corrupted_row_error())?;
+        }
+        (Type::Int8, Value::Int8(number)) => *number = read_zigzag_varint(&mut rest)?,
+        (_, Value::Text(text)) if ty.is_text() && text.as_bytes() == bytes => return Ok(()),
+        _ => return decode_value(bytes, ty).map(|decoded| *value = decoded),
+    }
+    if rest.is_empty() { Ok(()) } else { Err(corrupted_row_error()) }
 }
 
 /// Decodes one value of a type; the bytes must be exactly its encoding.

@@ -108,7 +108,8 @@ impl<'a> LeafCursor<'a> {
             value = snapshot::get(&key, ctx)?.ok_or_else(|| SqlError::corrupted("an index entry has no row"))?;
         }
         let mut row: Row = scan.columns.iter().map(|(_, at)| unmatched_value(&scan.table, *at)).collect();
-        decode_columns(self.table, &value, &self.places, |at, value| row[self.outputs[at]] = value).map(|()| row)
+        decode_columns(self.table, &value, self.outputs.iter().copied().zip(self.places.iter().copied()), &mut row)
+            .map(|()| row)
     }
 }
 
