@@ -3,6 +3,9 @@
 use rockpool_types::{Result, SqlError};
 use sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName, ObjectNamePart};
 
+/// The only item of a select list that was written empty. No statement can spell this name.
+pub const EMPTY_LIST_MARKER: &str = "\0empty";
+
 /// Lowercases an identifier unless it is quoted, as PostgreSQL does.
 pub fn case_fold_ident(ident: &Ident) -> String {
     match ident.quote_style {

@@ -48,11 +48,25 @@ impl Dialect for RockpoolDialect {
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
-        POSTGRESQL.is_table_alias(keyword, parser)
+        matches!(keyword, Keyword::FORMAT | Keyword::GLOBAL | Keyword::OPEN | Keyword::OUTPUT | Keyword::PARTITION)
+            || POSTGRESQL.is_table_alias(keyword, parser)
+    }
+
+    fn is_column_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
+        use Keyword as K;
+        matches!(keyword, K::ANALYZE | K::CLUSTER | K::EXCLUDE | K::EXPLAIN | K::LATERAL | K::VALUES | K::VIEW)
+            || (*keyword == K::END && (parser.peek_keyword(K::FROM) || parser.peek_token_ref().token == Token::Comma))
+            || (!matches!(keyword, K::ON | K::FOR | K::WINDOW) && POSTGRESQL.is_column_alias(keyword, parser))
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
-        POSTGRESQL.get_next_precedence(parser)
+        match parser.peek_token_ref().token {
+            // These bind tighter than `=`. They stay below `||`, since `a ~ b || c` has always been accepted.
+            Token::Tilde | Token::TildeAsterisk | Token::ExclamationMarkTilde | Token::ExclamationMarkTildeAsterisk => {
+                Some(Ok(self.prec_value(Precedence::PgOther) - 1))
+            }
+            _ => POSTGRESQL.get_next_precedence(parser),
+        }
     }
 
     fn prec_value(&self, precedence: Precedence) -> u8 {
@@ -97,8 +111,12 @@ impl Dialect for RockpoolDialect {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        // `sqlparser` takes `((SELECT 1) UNION SELECT 2)` for a nested expression.
-        if token_after_inner_query(parser, 0).is_some_and(continues_query) {
+        if let Some(op) = prefix_operator(&parser.peek_token_ref().token) {
+            parser.advance_token();
+            let operand = parser.parse_subexpr(self.prec_value(Precedence::PgOther));
+            return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
+        }
+        if starts_unusual_subquery(parser, 0) {
             parser.advance_token();
             let query = parser.parse_query();
             return Some(query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))));
@@ -127,6 +145,9 @@ impl Dialect for RockpoolDialect {
         if parser.parse_keyword(Keyword::COLLATE) {
             let collation = parser.parse_object_name(false);
             return Some(collation.map(|collation| Expr::Collate { expr: Box::new(expr.clone()), collation }));
+        }
+        if starts_unusual_quantifier(parser) {
+            return Some(parse_quantified(parser, expr));
         }
         let not: &[Keyword] = if parser.peek_keyword(Keyword::NOT) { &[Keyword::NOT] } else { &[] };
         if parser.parse_keywords(&[not, &[Keyword::BETWEEN, Keyword::SYMMETRIC]].concat()) {
@@ -199,11 +220,57 @@ impl Dialect for RockpoolDialect {
     }
 }
 
+/// Returns the prefix operators that bind less tightly than `+`, unlike in `sqlparser`.
+fn prefix_operator(token: &Token) -> Option<ast::UnaryOperator> {
+    match token {
+        Token::Tilde => Some(ast::UnaryOperator::BitwiseNot),
+        Token::AtSign => Some(ast::UnaryOperator::PGAbs),
+        Token::PGSquareRoot => Some(ast::UnaryOperator::PGSquareRoot),
+        Token::PGCubeRoot => Some(ast::UnaryOperator::PGCubeRoot),
+        _ => None,
+    }
+}
+
+/// Detects `(VALUES (1))` and `((SELECT 1) UNION SELECT 2)`, which `sqlparser` takes for nested expressions.
+fn starts_unusual_subquery(parser: &Parser<'_>, ahead: usize) -> bool {
+    let token = |at: usize| &parser.token_at(parser.index() + ahead + at).token;
+    matches!((token(0), token(1), token(2)), (Token::LParen, Token::Word(word), Token::LParen) if word.keyword == Keyword::VALUES)
+        || token_after_inner_query(parser, ahead).is_some_and(continues_query)
+}
+
+/// Detects `operator ANY (...)` with an operator or a subquery that `sqlparser` may not accept there.
+fn starts_unusual_quantifier(parser: &Parser<'_>) -> bool {
+    let [operator, quantifier, open] = parser.peek_tokens_ref().map(|it| &it.token);
+    let is_quantifier =
+        matches!(quantifier, Token::Word(it) if matches!(it.keyword, Keyword::ANY | Keyword::SOME | Keyword::ALL));
+    match operator {
+        _ if !is_quantifier || *open != Token::LParen => false,
+        Token::Word(_) | Token::DoubleEq => false,
+        Token::Eq | Token::Neq | Token::Lt | Token::LtEq | Token::Gt | Token::GtEq => {
+            starts_unusual_subquery(parser, 2)
+        }
+        _ => true,
+    }
+}
+
+fn parse_quantified(parser: &mut Parser<'_>, left: &Expr) -> Result<Expr, ParserError> {
+    let compare_op = ast::BinaryOperator::Custom(parser.next_token().token.to_string());
+    let quantifier = parser.expect_one_of_keywords(&[Keyword::ANY, Keyword::SOME, Keyword::ALL])?;
+    let (left, right) = (Box::new(left.clone()), Box::new(parser.parse_prefix()?));
+    Ok(match quantifier {
+        Keyword::ALL => Expr::AllOp { left, compare_op, right },
+        other => Expr::AnyOp { left, compare_op, right, is_some: other == Keyword::SOME },
+    })
+}
+
 /// Detects a literal such as `mood 'ok'`, which `sqlparser` accepts only for the types that are its keywords.
 fn starts_literal_of_named_type(parser: &Parser<'_>) -> bool {
     let token = |at: usize| &parser.token_at(parser.index() + at).token;
     match (token(0), token(1)) {
-        (Token::Word(name), Token::SingleQuotedString(_)) => name.keyword == Keyword::NoKeyword,
+        (
+            Token::Word(name),
+            Token::SingleQuotedString(_) | Token::EscapedStringLiteral(_) | Token::DollarQuotedString(_),
+        ) => matches!(name.keyword, Keyword::NoKeyword | Keyword::NAME),
         (Token::Word(_), Token::Period) => {
             matches!((token(2), token(3)), (Token::Word(_), Token::SingleQuotedString(_)))
         }

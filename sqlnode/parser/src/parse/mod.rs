@@ -581,7 +581,7 @@ mod tests {
     fn error_positions_count_characters_not_bytes() {
         let error = parse("select 'äöü',\n 'é' frm frm t").unwrap_err();
         assert_eq!((error.state, error.position), (SqlState::SYNTAX_ERROR, Some(24)));
-        let error = parse("select").unwrap_err();
+        let error = parse("select 1 +").unwrap_err();
         assert_eq!(error.state, SqlState::SYNTAX_ERROR, "{}", error.message);
     }
 

@@ -4,6 +4,10 @@
 //! Where the syntax tree has no place for a clause, it becomes a *marker*: a quoted name that starts with a zero byte,
 //! which no statement can spell.
 
+mod queries;
+mod words;
+
+use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 use crate::name::case_fold_ident;
@@ -40,6 +44,23 @@ fn is_token(token: Option<&TokenWithSpan>, wanted: &Token) -> bool {
     token.is_some_and(|token| token.token == *wanted)
 }
 
+fn keyword(token: Option<&TokenWithSpan>) -> Keyword {
+    match token.map(|token| &token.token) {
+        Some(Token::Word(word)) => word.keyword,
+        _ => Keyword::NoKeyword,
+    }
+}
+
+/// Returns the number of tokens from an opening parenthesis through its closing one.
+fn bracketed_length(tokens: &[TokenWithSpan]) -> Option<usize> {
+    let mut depth = 0;
+    let close = tokens.iter().position(|it| {
+        depth += i32::from(it.token == Token::LParen) - i32::from(it.token == Token::RParen);
+        depth == 0
+    });
+    close.map(|at| at + 1)
+}
+
 /// Returns the number of tokens in the dotted name that the tokens start with.
 fn name_length(tokens: &[TokenWithSpan]) -> usize {
     let is_name = |at: usize| matches!(tokens.get(at).map(|token| &token.token), Some(Token::Word(_)));
@@ -56,13 +77,27 @@ struct Respeller {
     brackets: Vec<Bracket>,
     /// The index in the output at which the current statement starts.
     begins: usize,
+    /// The index in the output of the parenthesis that was closed last.
+    last_closed: Option<usize>,
+    joins: Vec<OpenJoin>,
+}
+
+/// A join whose ON or USING is still to come.
+struct OpenJoin {
+    /// The index in the output of its right operand.
+    operand: usize,
+    depth: usize,
+    needs_brackets: bool,
 }
 
 /// An open parenthesis.
+#[derive(Default)]
 struct Bracket {
     /// Its index in the output, or `None` if it was left out, as its closing one will be.
     at: Option<usize>,
     holds_grouping_sets: bool,
+    /// True if it was added around a list item, and so closes where that ends.
+    is_added: bool,
 }
 
 /// Respells tokens, which must not include whitespace.
@@ -70,7 +105,11 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut respeller = Respeller { out: Vec::with_capacity(tokens.len()), ..Respeller::default() };
     let mut rest = tokens;
     while !rest.is_empty() {
-        let taken = respeller.replace(rest).unwrap_or_else(|| respeller.copy(&rest[0]));
+        let taken = respeller
+            .replace(rest)
+            .or_else(|| respeller.replace_in_query(rest))
+            .or_else(|| respeller.replace_word(rest))
+            .unwrap_or_else(|| respeller.copy(&rest[0]));
         rest = &rest[taken..];
     }
     respeller.out
@@ -78,14 +117,20 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
 
 impl Respeller {
     fn copy(&mut self, token: &TokenWithSpan) -> usize {
+        if matches!(token.token, Token::Comma | Token::RParen) && self.brackets.pop_if(|it| it.is_added).is_some() {
+            self.emit(token.span, [Token::RParen]);
+        }
         match token.token {
             Token::LParen => {
                 let before = &self.out[self.out.len().saturating_sub(2)..];
                 let holds_grouping_sets = starts_with(before, "GROUPING SETS").is_some();
-                self.brackets.push(Bracket { at: Some(self.out.len()), holds_grouping_sets });
+                self.brackets.push(Bracket { at: Some(self.out.len()), holds_grouping_sets, is_added: false });
             }
-            Token::RParen if self.brackets.pop().is_some_and(|bracket| bracket.at.is_none()) => return 1,
-            Token::SemiColon => (self.brackets, self.begins) = (vec![], self.out.len() + 1),
+            Token::RParen => match self.brackets.pop() {
+                Some(Bracket { at: None, .. }) => return 1,
+                closed => self.last_closed = closed.and_then(|bracket| bracket.at),
+            },
+            Token::SemiColon => (self.brackets, self.joins, self.begins) = (vec![], vec![], self.out.len() + 1),
             _ => {}
         }
         self.out.push(token.clone());
@@ -255,8 +300,8 @@ impl Respeller {
 
     /// Turns the star of `(row).*` into the name of a field.
     fn replace_field_star(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
-        let follows_row =
-            is_token(self.out.last(), &Token::Period) && is_token(self.out.iter().nth_back(1), &Token::RParen);
+        let follows_row = is_token(self.out.last(), &Token::Period)
+            && matches!(self.out.iter().nth_back(1)?.token, Token::RParen | Token::RBracket);
         (follows_row && rest[0].token == Token::Mul).then(|| self.emit(rest[0].span, [marker("\0*")]))?;
         Some(1)
     }
@@ -276,19 +321,6 @@ impl Respeller {
         }
         self.out.extend_from_slice(&rest[2..2 + length]);
         Some(length + 3)
-    }
-
-    /// Removes the star from `UPDATE name *` and the like, which is the opposite of ONLY.
-    fn remove_table_star(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
-        let after_from = self.follows_word(&["FROM"])
-            && self.brackets.is_empty()
-            && !is_word(self.out.iter().nth_back(1), "DISTINCT");
-        if !after_from && !self.follows_word(&["JOIN", "UPDATE", "TABLE", "TRUNCATE"]) {
-            return None;
-        }
-        let length = name_length(rest);
-        is_token(rest.get(length), &Token::Mul).then(|| self.out.extend_from_slice(&rest[..length]))?;
-        Some(length + 1)
     }
 
     /// Replaces `OPERATOR(pg_catalog.=)` before ANY, SOME or ALL with the plain operator.
@@ -357,7 +389,7 @@ impl Respeller {
     fn flatten_grouping_sets(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         let length = starts_with(rest, "GROUPING SETS")?;
         let nested = self.brackets.last()?.holds_grouping_sets && is_token(rest.get(length), &Token::LParen);
-        nested.then(|| self.brackets.push(Bracket { at: None, holds_grouping_sets: true }))?;
+        nested.then(|| self.brackets.push(Bracket { holds_grouping_sets: true, ..Bracket::default() }))?;
         Some(length + 1)
     }
 }

@@ -317,6 +317,7 @@ impl Rewriter<'_> {
                 return Ok(Some(at + 1));
             }
             K::SUBSTRING if self.is_token_at(at + 1, &Token::LParen) => return self.rewrite_substring_call(at),
+            K::FETCH if !begins => return self.extract_fetch_count(at),
             K::INSERT => self.insert = Some(at),
             K::INTO if self.insert.is_some() => return self.rewrite_insert_columns(at).map(Some),
             K::USING if self.is_token_at(at + 1, &Token::LParen) => return Ok(self.extract_using_alias(at)),
@@ -545,6 +546,12 @@ impl Rewriter<'_> {
 
     /// Handles an assignment target, extracting its subscripts if it has any.
     fn rewrite_assignment_target(&mut self, at: usize) -> Result<usize> {
+        if self.is_token_at(at, &Token::LParen)
+            && let Some(close) = self.closing_bracket(at)
+            && self.is_token_at(close + 1, &Token::Eq)
+        {
+            return self.rewrite_target_list(at, close);
+        }
         let mut last = at;
         while self.is_word(last) && self.is_token_at(last + 1, &Token::Period) {
             last += 2;
@@ -600,6 +607,11 @@ impl Rewriter<'_> {
         if self.starts_insert_source(next + 1) {
             return Ok(next);
         }
+        self.rewrite_target_list(next, close)
+    }
+
+    /// Copies a bracketed list of columns, and extracts their subscripts.
+    fn rewrite_target_list(&mut self, mut next: usize, close: usize) -> Result<usize> {
         while next <= close {
             if self.is_word(next) && self.is_token_at(next + 1, &Token::LBracket) {
                 self.copy_tokens(next..next + 1);

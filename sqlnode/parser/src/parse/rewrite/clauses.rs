@@ -1,4 +1,4 @@
-//! Extracts ONLY, PARTITION BY of a table, the target of ON CONFLICT, and SEARCH and CYCLE.
+//! Extracts ONLY, PARTITION BY of a table, the target of ON CONFLICT, the count of FETCH FIRST, and SEARCH and CYCLE.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,6 +27,8 @@ pub(super) struct TableClauses {
     conflict_targets: BTreeMap<Location, Vec<KeyElement>>,
     /// Keyed by the location of the parenthesis that closes the WITH query.
     traversals: BTreeMap<Location, Arc<Traversal>>,
+    /// Keyed by the location of their first token.
+    fetch_counts: BTreeMap<Location, ast::Expr>,
 }
 
 /// The SEARCH and CYCLE clauses of a recursive query.
@@ -79,6 +81,14 @@ impl ExtractedClauses {
         self.tables.conflict_targets.get(&placeholder.span.start).map(Vec::as_slice)
     }
 
+    /// Returns the count of FETCH FIRST, for which the syntax tree may only have a placeholder.
+    pub fn fetch_count<'e>(&'e self, count: &'e ast::Expr) -> &'e ast::Expr {
+        match count {
+            ast::Expr::Value(value) => self.tables.fetch_counts.get(&value.span.start).unwrap_or(count),
+            _ => count,
+        }
+    }
+
     pub fn traversal(&self, cte: &ast::Cte) -> Option<Arc<Traversal>> {
         self.tables.traversals.get(&cte.closing_paren_token.0.span.start).cloned()
     }
@@ -96,6 +106,21 @@ impl Rewriter<'_> {
         })?;
         self.extracted.tables.partition_keys.insert(self.token_location(name), clause);
         Ok(Some(close + 1))
+    }
+
+    /// Extracts a count of FETCH FIRST that is signed or in parentheses.
+    pub(super) fn extract_fetch_count(&mut self, at: usize) -> Result<Option<usize>> {
+        let last = match (self.keyword_at(at + 1), self.tokens.get(at + 2).map(|it| &it.token)) {
+            (Keyword::FIRST | Keyword::NEXT, Some(Token::LParen)) => self.closing_bracket(at + 2),
+            (Keyword::FIRST | Keyword::NEXT, Some(Token::Plus | Token::Minus)) => Some(at + 3),
+            _ => None,
+        };
+        let Some(last) = last.filter(|last| *last < self.tokens.len()) else { return Ok(None) };
+        let count = self.parse_token_range(at + 2..last + 1, |parser| parser.parse_expr())?;
+        self.extracted.tables.fetch_counts.insert(self.token_location(at + 2), count);
+        self.copy_tokens(at..at + 2);
+        self.emit_token(Token::Number("0".to_owned(), false), at + 2);
+        Ok(Some(last + 1))
     }
 
     /// Emits `CONFLICT (...)`. A target with more than column names becomes one placeholder.

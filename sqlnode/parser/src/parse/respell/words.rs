@@ -1,0 +1,64 @@
+//! Respells the words and operators that `sqlparser` reads differently from PostgreSQL.
+
+use sqlparser::keywords::Keyword as K;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+
+use super::{Respeller, bracketed_length, is_token, keyword};
+
+impl Respeller {
+    pub(super) fn replace_word(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let Token::Word(word) = &rest[0].token else { return self.split_signs(&rest[0]) };
+        let is_call = is_token(rest.get(1), &Token::LParen);
+        let is_name = match word.keyword {
+            K::NATIONAL if matches!(keyword(rest.get(1)), K::CHAR | K::CHARACTER) => return Some(1),
+            K::NCHAR => return self.replace_nchar(rest),
+            K::TRIM if is_call => return self.remove_trim_from(rest),
+            K::OVERLAY if is_call => {
+                !rest[1..=bracketed_length(&rest[1..])?].iter().any(|it| keyword(Some(it)) == K::PLACING)
+            }
+            K::TRIM | K::CUBE | K::ROLLUP => !is_call,
+            // These are keywords only in other dialects.
+            K::ANTI | K::ASOF | K::DISTRIBUTE | K::DIV | K::GLOB | K::MEMBER | K::MINUS | K::PIVOT | K::REGEXP => true,
+            K::RLIKE | K::SEMI | K::SETTINGS | K::SORT | K::STRUCT | K::UNPIVOT | K::XOR => true,
+            _ => false,
+        };
+        is_name.then(|| self.emit(rest[0].span, [Token::Word(Word { keyword: K::NoKeyword, ..word.clone() })]))?;
+        Some(1)
+    }
+
+    /// Splits the operator of `a>-1`. Only an operator with a character that standard SQL lacks can end in a sign.
+    fn split_signs(&mut self, token: &TokenWithSpan) -> Option<usize> {
+        let Token::CustomBinaryOperator(symbol) = &token.token else { return None };
+        let head = symbol.trim_end_matches(['+', '-']);
+        let operator = match head {
+            "" => None,
+            ">" => Some(Token::Gt),
+            ">=" => Some(Token::GtEq),
+            "<>" => Some(Token::Neq),
+            "<<" => Some(Token::ShiftLeft),
+            ">>" => Some(Token::ShiftRight),
+            "->" => Some(Token::Arrow),
+            "->>" => Some(Token::LongArrow),
+            _ => return None,
+        };
+        let signs = symbol[head.len()..].chars().map(|sign| if sign == '+' { Token::Plus } else { Token::Minus });
+        // The memory of a statement's tokens is already charged, so one must not become many.
+        (symbol.len() <= head.len() + 4).then(|| self.emit(token.span, operator.into_iter().chain(signs)))?;
+        Some(1)
+    }
+
+    fn replace_nchar(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_type = is_token(self.out.last(), &Token::DoubleColon)
+            || keyword(rest.get(1)) == K::VARYING
+            || matches!(rest.get(1)?.token, Token::SingleQuotedString(_))
+            || (is_token(rest.get(1), &Token::LParen) && matches!(rest.get(2)?.token, Token::Number(..)));
+        is_type.then(|| self.emit(rest[0].span, [Token::make_keyword("CHAR")]))?;
+        Some(1)
+    }
+
+    /// Removes the FROM of `trim([BOTH] FROM text)`.
+    fn remove_trim_from(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let from = 2 + usize::from(matches!(keyword(rest.get(2)), K::BOTH | K::LEADING | K::TRAILING));
+        (keyword(rest.get(from)) == K::FROM).then(|| 1 + rest[..from].iter().map(|it| self.copy(it)).sum::<usize>())
+    }
+}
