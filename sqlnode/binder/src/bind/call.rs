@@ -269,26 +269,7 @@ impl Binder<'_> {
                 let (Some(left), Some(right)) = (left, right) else {
                     return Err(SqlError::internal("NULLIF is missing an argument"));
                 };
-                let equal = self.resolve_binary_operator("=", (left.clone(), positions[0]), (right, positions[1]))?;
-                // `NULLIF` returns its first argument's type, unless that is a number that the comparison widened to
-                // `numeric` or `float8`.
-                let compared = match &equal {
-                    Expr::Compare { left, .. } => left.ty(),
-                    Expr::Call { args, .. } if !args.is_empty() => args[0].ty(),
-                    _ => left.ty(),
-                };
-                let ty = match (left.ty().without_domain().clone(), compared) {
-                    (Type::Unknown, compared) => compared,
-                    (
-                        Type::Int2 | Type::Int4 | Type::Int8 | Type::Numeric(_),
-                        compared @ (Type::Numeric(_) | Type::Float8),
-                    ) => compared,
-                    (first, _) => first,
-                };
-                let left = self.coerce(left, &ty, CastContext::Implicit, positions[0])?;
-                let left = self.default_to_text(left)?;
-                let ty = left.ty();
-                Ok(Expr::Case { branches: vec![(equal, Expr::null(ty.clone()))], otherwise: Box::new(left), ty })
+                self.bind_nullif((left, positions[0]), (right, positions[1]))
             }
             ("nextval" | "currval", 1) | ("lastval", 0) | ("setval", 2 | 3) => {
                 self.bind_sequence_call(name, bound, pos)

@@ -48,7 +48,7 @@ impl Binder<'_> {
         }
         let mut equal = Vec::new();
         for (left, right) in lefts.iter().zip(&rights) {
-            equal.push(self.bind_compare(left, "=", right)?);
+            equal.push(self.bind_field_comparison(left, "=", right)?);
         }
         if op == CompareOp::Eq {
             return Ok(Some(Expr::And(equal)));
@@ -62,10 +62,21 @@ impl Binder<'_> {
         for at in 0..lefts.len() {
             let symbol = if at + 1 == lefts.len() { op.symbol() } else { strict };
             let mut all: Vec<Expr> = equal[..at].to_vec();
-            all.push(self.bind_compare(lefts[at], symbol, rights[at])?);
+            all.push(self.bind_field_comparison(lefts[at], symbol, rights[at])?);
             any.push(Expr::And(all));
         }
         Ok(Some(Expr::Or(any)))
+    }
+
+    /// Compares two fields. If they are rows themselves, NULLs in them are equal.
+    fn bind_field_comparison(&mut self, left: &ast::Expr, symbol: &str, right: &ast::Expr) -> Result<Expr> {
+        let comparison = self.bind_compare(left, symbol, right)?;
+        if let (Expr::Call { args, .. }, Some(op)) = (&comparison, CompareOp::parse(symbol))
+            && let [left @ Expr::Record(..), right @ Expr::Record(..)] = args.as_slice()
+        {
+            return Ok(Expr::Compare { op, left: Box::new(left.clone()), right: Box::new(right.clone()) });
+        }
+        Ok(comparison)
     }
 
     pub(super) fn bind_array(&mut self, items: &[ast::Expr], element: Option<&Type>) -> Result<Expr> {

@@ -1,5 +1,6 @@
 //! Binds INSERT, UPDATE and DELETE. `plan/dml.rs` describes the resulting plans.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use rockpool_catalog::{Identity, Table, TriggerEvent};
@@ -12,10 +13,9 @@ use rockpool_plan::{
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, AssignmentTarget, FromTable, SelectItem, SetExpr, TableObject};
 
-use super::expr::row_fields;
 use super::foreign_key_actions::RowEvent;
 use super::target::Target;
-use super::{Aggregates, Binder, Scope, ScopeTable};
+use super::{Aggregates, Binder, Scope, ScopeTable, SetFunctions};
 
 /// An INSERT target: a column, or a field, element or slice of one.
 struct InsertTarget {
@@ -47,16 +47,9 @@ impl InsertTargets {
     }
 }
 
-/// The right side of one assignment.
-enum AssignedValue<'v> {
-    Written(&'v ast::Expr),
-    /// A column of the subquery in `SET (a, b) = (SELECT ...)`.
-    Bound(Expr),
-}
-
 impl Binder<'_> {
     pub fn bind_change(&mut self, statement: &ast::Statement) -> Result<Change> {
-        self.is_top_level = false;
+        (self.is_top_level, self.is_in_statement) = (false, true);
         self.routines.event = match statement {
             ast::Statement::Insert(_) => Some(TriggerEvent::Insert),
             ast::Statement::Update(_) => Some(TriggerEvent::Update),
@@ -179,21 +172,24 @@ impl Binder<'_> {
             // An INSERT without a source is `INSERT ... DEFAULT VALUES`.
             return self.fill_defaults(table, Plan::single_empty_row(), &[]);
         };
-        if let SetExpr::Values(values) = query.body.as_ref()
+        if let SetExpr::Values(values) = super::query::without_parentheses(&query.body)
             && query.order_by.is_none()
             && query.limit_clause.is_none()
             && query.fetch.is_none()
             && query.with.is_none()
         {
-            let rows = self.bind_insert_values(table, &values.rows, targets, overriding)?;
-            return Ok(Plan::Rows { columns: table.columns.iter().map(|_| self.new_column_id()).collect(), rows });
+            return self.plan_insert_values(table, &values.rows, targets, overriding);
         }
-        if let Some(target) = targets.list.iter().find(|target| target.part.is_some()) {
-            let name = &table.columns[target.column].name;
-            return Err(SqlError::unsupported(format!("INSERT ... SELECT into a subscript of column {name}")));
-        }
-        let types: Vec<Type> = targets.list.iter().map(|target| table.columns[target.column].ty.clone()).collect();
+        let type_of =
+            |it: &InsertTarget| if it.part.is_some() { Type::Unknown } else { table.columns[it.column].ty.clone() };
+        let types: Vec<Type> = targets.list.iter().map(type_of).collect();
         let query = self.bind_query(query, Some(&types))?;
+        if targets.list.iter().any(|target| target.part.is_some()) {
+            let values = query.columns.iter().map(|it| self.placeholder_for(Expr::column(it.id, it.ty.clone())));
+            let row = ast::Parens::with_empty_span(values.collect());
+            let row = self.bind_insert_values(table, &[row], targets, overriding)?.concat();
+            return Ok(self.project_row(query.plan, row));
+        }
         let targets = targets.take(query.columns.len())?;
         self.access.inserted.extend(targets.iter().map(|target| target.column));
         let mut given = Vec::new();
@@ -213,6 +209,32 @@ impl Binder<'_> {
         self.fill_defaults(table, query.plan, &given)
     }
 
+    /// Plans the VALUES of an INSERT. A single row may call set-returning functions.
+    fn plan_insert_values(
+        &mut self,
+        table: &Table,
+        rows: &[ast::Parens<Vec<ast::Expr>>],
+        targets: InsertTargets,
+        overriding: Option<Overriding>,
+    ) -> Result<Plan> {
+        let allowed = if rows.len() == 1 { SetFunctions::Allowed(vec![]) } else { SetFunctions::Refused("VALUES") };
+        let outer = std::mem::replace(&mut self.set_functions, allowed);
+        let rows = self.bind_insert_values(table, rows, targets, overriding);
+        Ok(match std::mem::replace(&mut self.set_functions, outer) {
+            SetFunctions::Allowed(calls) if !calls.is_empty() => {
+                self.project_row(super::select::join_set_functions(Plan::single_empty_row(), calls), rows?.concat())
+            }
+            _ => Plan::Rows { columns: table.columns.iter().map(|_| self.new_column_id()).collect(), rows: rows? },
+        })
+    }
+
+    fn project_row(&mut self, input: Plan, row: Vec<Expr>) -> Plan {
+        Plan::Project {
+            input: Box::new(input),
+            columns: row.into_iter().map(|value| (self.new_column_id(), value)).collect(),
+        }
+    }
+
     /// Binds VALUES as complete rows of the table.
     pub(super) fn bind_insert_values(
         &mut self,
@@ -221,8 +243,7 @@ impl Binder<'_> {
         targets: InsertTargets,
         overriding: Option<Overriding>,
     ) -> Result<Vec<Vec<Expr>>> {
-        let expanded = self.expand_stars_in_values(rows)?;
-        let rows = expanded.as_deref().unwrap_or(rows);
+        let rows = &*self.expand_values(rows)?;
         let width = rows.first().map_or(0, |row| row.content.len());
         let targets = targets.take(width)?;
         self.access.inserted.extend(targets.iter().map(|target| target.column));
@@ -408,26 +429,25 @@ impl Binder<'_> {
     fn split_assignment<'v>(
         &mut self,
         assignment: &'v ast::Assignment,
-    ) -> Result<Vec<(&'v ast::ObjectName, AssignedValue<'v>)>> {
+    ) -> Result<Vec<(&'v ast::ObjectName, Cow<'v, ast::Expr>)>> {
         let (names, value) = match &assignment.target {
-            AssignmentTarget::ColumnName(name) => return Ok(vec![(name, AssignedValue::Written(&assignment.value))]),
-            AssignmentTarget::Tuple(names) => (names, &assignment.value),
+            AssignmentTarget::ColumnName(name) => return Ok(vec![(name, Cow::Borrowed(&assignment.value))]),
+            AssignmentTarget::Tuple(names) => (names, super::select::unnested(&assignment.value)),
         };
-        let values: Vec<AssignedValue<'v>> = match (value, row_fields(value)) {
-            (_, Some(fields)) => fields.into_iter().map(AssignedValue::Written).collect(),
-            (ast::Expr::Subquery(query), _) => self
-                .bind_subquery_fields(query, self.expr_position(value))?
-                .into_iter()
-                .map(AssignedValue::Bound)
-                .collect(),
-            _ if names.len() == 1 => vec![AssignedValue::Written(value)],
+        let values = match (value, self.expand_row_constructor(value)?) {
+            (_, Some(fields)) => fields,
+            (ast::Expr::Subquery(query), _) => {
+                let fields = self.bind_subquery_fields(query, self.expr_position(value))?;
+                fields.into_iter().map(|field| self.placeholder_for(field)).collect()
+            }
+            _ if names.len() == 1 => vec![value.clone()],
             _ => return Err(self.unsupported_error("this form of multiple assignment", value)),
         };
         if values.len() != names.len() {
             let message = "number of columns does not match number of values";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(self.expr_position(value).get()));
         }
-        Ok(names.iter().zip(values).collect())
+        Ok(names.iter().zip(values.into_iter().map(Cow::Owned)).collect())
     }
 
     fn bind_assignment_list(&mut self, assignments: &[ast::Assignment], target: &Target) -> Result<Vec<Assignment>> {
@@ -444,20 +464,7 @@ impl Binder<'_> {
                     let message = format!("multiple assignments to same column \"{column}\"");
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos));
                 }
-                let value = match value {
-                    AssignedValue::Written(value) => value,
-                    AssignedValue::Bound(_) if part.is_some() => {
-                        return Err(
-                            SqlError::unsupported("assigning a subquery's column to a part of a column").at(pos)
-                        );
-                    }
-                    AssignedValue::Bound(value) => {
-                        self.reject_generated_always(table, at, true)?;
-                        let value = self.coerce_for_assignment(value, &table.columns[at].ty, &column)?;
-                        bound.push(Assignment { column: at, value });
-                        continue;
-                    }
-                };
+                let value = &*value;
                 if let Some(part) = part {
                     // Several assignments to elements of one column are applied in order.
                     let before = match earlier {

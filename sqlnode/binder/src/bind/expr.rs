@@ -69,8 +69,8 @@ impl Binder<'_> {
                 Ok(negate_if(found, *negated))
             }
             Ast::Between { expr, negated, low, high } => {
-                let low = self.bind_compare(expr, ">=", low)?;
-                let high = self.bind_compare(expr, "<=", high)?;
+                let low = self.bind_comparison(expr, &BinaryOperator::GtEq, low)?;
+                let high = self.bind_comparison(expr, &BinaryOperator::LtEq, high)?;
                 Ok(negate_if(Expr::And(vec![low, high]), *negated))
             }
             Ast::Like { negated, any: false, expr, pattern, escape_char } => {
@@ -99,8 +99,9 @@ impl Binder<'_> {
             Ast::Cast { kind: ast::CastKind::Cast | ast::CastKind::DoubleColon, expr, data_type, format: None } => {
                 let ty = self.bind_type(data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
                 let position = self.expr_position(expr);
-                let expr = self.bind_with_type_hint(expr, Some(&ty))?;
-                self.coerce(expr, &ty, CastContext::Explicit, position)
+                let value = self.bind_with_type_hint(expr, Some(&ty))?;
+                self.reject_ctid_operand(expr)?;
+                self.coerce(value, &ty, CastContext::Explicit, position)
             }
             Ast::Case { operand, conditions, else_result, .. } => {
                 let (operand, otherwise) = (operand.as_deref(), else_result.as_deref());
@@ -127,7 +128,9 @@ impl Binder<'_> {
                 self.coerce(text, &Type::Interval(None), CastContext::Explicit, pos)
             }
             Ast::Interval(interval) => self.bind_qualified_interval(interval, ast),
-            Ast::Function(function) => self.bind_call(function, ast),
+            Ast::Function(function) => {
+                self.bind_call(function, ast).or_else(|error| self.bind_call_as_field(function, error))
+            }
             // Functions with special SQL syntax are bound as ordinary calls.
             Ast::AtTimeZone { timestamp, time_zone } => self.bind_plain_call("timezone", &[time_zone, timestamp], ast),
             Ast::Extract { field, expr, .. } => {
@@ -242,7 +245,16 @@ impl Binder<'_> {
         self.coerce(constant, &with_fraction_digits(Type::Interval(None), digits)?, CastContext::Explicit, pos)
     }
 
+    /// Returns a placeholder that binds to this expression, for the methods that take syntax. No statement can spell it.
+    pub(super) fn placeholder_for(&mut self, bound: Expr) -> ast::Expr {
+        self.prebound.push(bound);
+        ast::Expr::value(Literal::Placeholder(format!("\0{}", self.prebound.len() - 1)))
+    }
+
     fn bind_param(&mut self, name: &str, position: Position) -> Result<Expr> {
+        if let Some(bound) = name.strip_prefix('\0').and_then(|at| self.prebound.get(at.parse::<usize>().ok()?)) {
+            return self.charge_expr_memory(bound).map(|()| bound.clone());
+        }
         let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
         if let Some(variable) = self.variables().and_then(|variables| variables.bind(&[name.to_owned()])) {
             return variable;
@@ -319,12 +331,22 @@ impl Binder<'_> {
             }
             op => {
                 let right = self.bind_expr(right)?;
+                if let ast::Expr::BinaryOp { left, right, .. } = whole
+                    && let (operand, ast::Expr::Value(_)) | (ast::Expr::Value(_), operand) = (&**left, &**right)
+                {
+                    self.reject_ctid_operand(operand)?;
+                }
                 let Some(symbol) = operator_symbol(op) else {
                     return Err(self.unsupported_error(&format!("the operator {op}"), whole));
                 };
                 self.resolve_binary_operator(&symbol, (left, left_pos), (right, right_pos))
             }
         }
+    }
+
+    /// Compares two row constructors field by field, or else two values.
+    fn bind_comparison(&mut self, left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Result<Expr> {
+        self.bind_row_comparison(left, op, right)?.map_or_else(|| self.bind_compare(left, &op.to_string(), right), Ok)
     }
 
     pub(super) fn bind_compare(&mut self, left: &ast::Expr, symbol: &str, right: &ast::Expr) -> Result<Expr> {
@@ -441,14 +463,11 @@ impl Binder<'_> {
 
     fn bind_in_list(&mut self, expr: &ast::Expr, list: &[ast::Expr]) -> Result<Expr> {
         if row_fields(expr).is_some() {
-            let mut any = Vec::new();
-            for item in list {
-                match self.bind_row_comparison(expr, &BinaryOperator::Eq, item)? {
-                    Some(equal) => any.push(equal),
-                    None => return Err(self.unsupported_error("an IN list that mixes rows and scalars", item)),
-                }
-            }
-            return Ok(Expr::Or(any));
+            return list
+                .iter()
+                .map(|item| self.bind_comparison(expr, &BinaryOperator::Eq, item))
+                .collect::<Result<_>>()
+                .map(Expr::Or);
         }
         let pos = self.expr_position(expr);
         let left = self.bind_expr(expr)?;
@@ -498,37 +517,6 @@ impl Binder<'_> {
         self.resolve_binary_operator(symbol, (expr, positions.0), (pattern, positions.1))
     }
 
-    fn bind_case(
-        &mut self,
-        operand: Option<&ast::Expr>,
-        conditions: &[ast::CaseWhen],
-        otherwise: Option<&ast::Expr>,
-    ) -> Result<Expr> {
-        let mut branches = Vec::new();
-        for branch in conditions {
-            let when = match operand {
-                Some(operand) => self.bind_compare(operand, "=", &branch.condition)?,
-                None => {
-                    let when = self.bind_expr(&branch.condition)?;
-                    self.coerce_to_boolean(when, "CASE/WHEN")?
-                }
-            };
-            branches.push((when, self.bind_expr(&branch.result)?, self.expr_position(&branch.result)));
-        }
-        let (otherwise, pos) = match otherwise {
-            Some(ast) => (self.bind_expr(ast)?, self.expr_position(ast)),
-            None => (Expr::null(Type::Unknown), Position::default()),
-        };
-        let types: Vec<Type> = branches.iter().map(|(_, then, _)| then.ty()).chain([otherwise.ty()]).collect();
-        let ty = self.common_type_at(&types, "CASE", pos)?;
-        let otherwise = Box::new(self.coerce(otherwise, &ty, CastContext::Implicit, pos)?);
-        let mut bound = Vec::new();
-        for (when, then, pos) in branches {
-            bound.push((when, self.coerce(then, &ty, CastContext::Implicit, pos)?));
-        }
-        Ok(Expr::Case { branches: bound, otherwise, ty })
-    }
-
     /// Returns the common type of `types`, or text if all are untyped.
     pub(super) fn common_type_at(&self, types: &[Type], what: &str, position: Position) -> Result<Type> {
         common_type(types, what).map_err(|error| error.at(position.get()))
@@ -546,13 +534,24 @@ impl Binder<'_> {
     }
 }
 
-/// Returns the fields of a row constructor: `(a, b)` or `ROW(a, b)`.
-pub(super) fn row_fields(ast: &ast::Expr) -> Option<Vec<&ast::Expr>> {
-    match ast {
-        ast::Expr::Nested(inner) => row_fields(inner),
-        ast::Expr::Tuple(fields) if fields.iter().any(|field| matches!(field, ast::Expr::QualifiedWildcard(..))) => {
-            None
+/// Recognizes `t.*` and `(row).*`, whose star the parser passes as a field name that no statement can spell.
+pub(super) fn is_star(ast: &ast::Expr) -> bool {
+    match super::select::unnested(ast) {
+        ast::Expr::CompoundFieldAccess { access_chain, .. } => {
+            matches!(access_chain.last(), Some(ast::AccessExpr::Dot(ast::Expr::Identifier(field))) if field.value == "\0*")
         }
+        other => matches!(other, ast::Expr::QualifiedWildcard(..)),
+    }
+}
+
+/// Returns the fields of a row constructor that has no star.
+pub(super) fn row_fields(ast: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+    row_items(ast).filter(|items| !items.iter().copied().any(is_star))
+}
+
+/// Returns the items of a row constructor: `(a, b)` or `ROW(a, b)`.
+pub(super) fn row_items(ast: &ast::Expr) -> Option<Vec<&ast::Expr>> {
+    match super::select::unnested(ast) {
         ast::Expr::Tuple(fields) => Some(fields.iter().collect()),
         ast::Expr::Function(function) if name_parts(&function.name).is_ok_and(|parts| parts == ["row"]) => {
             let ast::FunctionArguments::List(list) = &function.args else { return None };
@@ -567,7 +566,7 @@ pub(super) fn row_fields(ast: &ast::Expr) -> Option<Vec<&ast::Expr>> {
 }
 
 /// Returns a numeric literal with its sign, so that `-9223372036854775808` can be read as one constant.
-fn signed_number_literal(ast: &ast::Expr) -> Option<String> {
+pub(super) fn signed_number_literal(ast: &ast::Expr) -> Option<String> {
     match ast {
         ast::Expr::Nested(inner) => signed_number_literal(inner),
         ast::Expr::UnaryOp { op: UnaryOperator::Minus, expr } => {

@@ -116,6 +116,10 @@ impl Binder<'_> {
                 let mut names = Vec::new();
                 for column in columns {
                     match name_parts(column)?.as_slice() {
+                        [name] if names.contains(name) => {
+                            let message = format!("column name \"{name}\" appears more than once in USING clause");
+                            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+                        }
                         [name] => names.push(name.clone()),
                         _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "USING takes bare column names")),
                     }
@@ -220,11 +224,12 @@ impl Binder<'_> {
                 with_ordinality: false,
                 partitions,
                 json_path: None,
-                sample: None,
+                sample,
                 index_hints,
             } if with_hints.is_empty() && partitions.is_empty() && index_hints.is_empty() => {
                 let (plan, scope) = self.bind_table(name, alias.as_ref())?;
-                Ok((plan, scope, false))
+                let sample = sample.as_ref().map(|sample| self.bind_sample(sample, &scope)).transpose()?;
+                Ok((plan.with_filter(Vec::from_iter(sample)), scope, false))
             }
             TableFactor::Table { name, alias, args: Some(args), with_ordinality, sample: None, .. }
                 if args.settings.is_none() =>

@@ -177,7 +177,7 @@ impl Binder<'_> {
                 }
             };
         }
-        if let ast::Expr::Identifier(ident) = ast {
+        if let ast::Expr::Identifier(ident) = super::select::unnested(ast) {
             let name = case_fold_ident(ident);
             let input = self.scopes.last().map(|scope| scope.find_column(&name)).transpose();
             if let (Ok(None | Some(None)), Some(item)) = (&input, items.iter().find(|item| item.name == name)) {

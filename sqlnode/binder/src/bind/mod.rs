@@ -6,6 +6,9 @@
 //!   user_type            user-defined types, and casts to them
 //!   names                references to columns and whole rows
 //!   expr                 scalar expressions
+//!   system_columns       `tableoid`, `ctid` and `xmax`
+//!   column_notation      `row.f` for `f(row)`, and the reverse
+//!   conditional          CASE and NULLIF
 //!   call                 functions and aggregates
 //!   named_arguments      calls such as `f(a => 1)`
 //!   ordered_set          aggregates with WITHIN GROUP
@@ -14,11 +17,13 @@
 //!   record               the fields of row values
 //!   from                 FROM and joins
 //!   relation             tables, views and sequences in FROM
+//!   sample               TABLESAMPLE
 //!   table_function       functions in FROM
 //!   grouping             GROUP BY and grouping sets
 //!   select               one SELECT
 //!   output_name          the default names of output columns
 //!   with                 common table expressions
+//!   with_order           the order in which those of WITH RECURSIVE are bound
 //!   query                set operations, ORDER BY, LIMIT
 //!   target               the table or view that a statement modifies
 //!   dml                  INSERT, UPDATE, DELETE
@@ -42,7 +47,9 @@
 mod arbiter;
 mod call;
 mod collation;
+mod column_notation;
 mod composite;
+mod conditional;
 mod dml;
 mod explain;
 mod expr;
@@ -64,9 +71,11 @@ mod record;
 mod relation;
 mod routines;
 mod rows_from;
+mod sample;
 mod scope;
 mod select;
 mod stored;
+mod system_columns;
 mod table_function;
 mod table_lock;
 mod target;
@@ -75,6 +84,7 @@ mod types;
 mod user_type;
 mod window;
 mod with;
+mod with_order;
 
 use std::sync::Arc;
 
@@ -189,6 +199,13 @@ pub struct Binder<'a> {
     pub changes: Vec<(usize, Change)>,
     /// True if the next query is the statement itself, whose WITH clause may modify data.
     pub is_top_level: bool,
+    /// True once a query or a data change is being bound, as opposed to an expression for the catalog.
+    is_in_statement: bool,
+    /// The expressions that were passed to `placeholder_for`.
+    prebound: Vec<Expr>,
+    reads_ctid: std::cell::Cell<bool>,
+    /// The names of the output columns that show a `ctid`, at any level.
+    ctid_outputs: std::collections::BTreeSet<String>,
     /// Id allocator for results that are computed once per statement.
     pub once: CacheIdAllocator,
     /// Scopes of the enclosing query levels, innermost last.
@@ -269,6 +286,10 @@ impl<'a> Binder<'a> {
             lock_names: vec![],
             shared: vec![],
             changes: vec![],
+            is_in_statement: false,
+            prebound: vec![],
+            reads_ctid: false.into(),
+            ctid_outputs: Default::default(),
             is_top_level: false,
             windows: window::WindowCalls::Refused("this clause"),
             grouping_calls: vec![],
@@ -301,7 +322,7 @@ impl<'a> Binder<'a> {
         use sqlparser::ast::Statement as Ast;
         self.is_top_level = true;
         let changing = |change: Change| (change.returning_columns(), MainPlan::Change(change));
-        match statement {
+        let (columns, plan) = match statement {
             Ast::Query(query) => match self.bind_change_query(query)? {
                 Some(change) => Ok(changing(change)),
                 None => self
@@ -310,7 +331,9 @@ impl<'a> Binder<'a> {
             },
             Ast::Call(call) => self.bind_procedure_call(call),
             other => self.bind_change(other).map(changing),
-        }
+        }?;
+        self.reject_ctid_outputs(columns.as_deref().unwrap_or_default())?;
+        Ok((columns, plan))
     }
 
     /// Returns the parameter types (text where none was inferred) and the referenced stored tables.

@@ -3,7 +3,7 @@
 use rockpool_catalog::is_system_column;
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_plan::Expr;
-use rockpool_types::{Result, SqlError, SqlState, Type, Value};
+use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::{Binder, ScopeColumn, ScopeTable};
@@ -22,7 +22,14 @@ impl Binder<'_> {
             Some(variables) => variables.choose(&names, bound),
             None => bound,
         };
-        bound.map_err(|error| error.at(position))
+        match (bound.map_err(|error| error.at(position)), parts) {
+            (Err(missing), [_, .., field]) if missing.state == SqlState::UNDEFINED_COLUMN => {
+                let Ok(table) = self.find_scope_table(&names[..names.len() - 1]) else { return Err(missing) };
+                let row = self.bind_whole_row(table, position)?;
+                self.bind_field_as_call(row, field, missing)
+            }
+            (bound, _) => bound,
+        }
     }
 
     fn bind_bare_name(&mut self, name: &str, quoted: bool, position: Option<usize>) -> Result<Expr> {
@@ -45,13 +52,15 @@ impl Binder<'_> {
         // A table name alone refers to the whole row, unless a column at any level has that name.
         for scope in self.scopes.iter().rev() {
             if let Some(found) = scope.find_table(None, name)? {
-                let row = found.whole_row(position.into());
-                return self.charge_expr_memory(&row).map(|()| row);
+                return self.bind_whole_row(found, position);
             }
         }
         // The parser treats these as identifiers, because they are called without parentheses.
         if !quoted && matches!(name, "current_schema" | "current_role") {
             return self.resolve_scalar_function(name, vec![], position.into());
+        }
+        if !quoted && name == "default" {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "DEFAULT is not allowed in this context"));
         }
         Err(SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")))
     }
@@ -93,8 +102,7 @@ impl Binder<'_> {
         {
             return row;
         }
-        let row = self.find_star_table(name)?.whole_row(self.name_position(name).into());
-        self.charge_expr_memory(&row).map(|()| row)
+        self.bind_whole_row(self.find_star_table(name)?, self.name_position(name))
     }
 
     pub(super) fn name_position(&self, name: &ast::ObjectName) -> Option<usize> {
@@ -115,14 +123,8 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{table}\"")))
     }
 
-    fn system_column(&self, table: &ScopeTable, name: &str) -> Result<Expr> {
-        match (name, table.oid, table.xmax) {
-            ("xmax", _, Some(id)) => Ok(Expr::column(id, Type::Int8)),
-            ("tableoid", Some(oid), _) => {
-                Ok(table
-                    .null_if_missing(self.bind_leaf_oid(table)?.unwrap_or(Expr::Constant(Value::Oid(oid), Type::Oid))))
-            }
-            _ => Err(SqlError::unsupported(format!("the system column {name}"))),
-        }
+    fn bind_whole_row(&self, table: &ScopeTable, position: Option<usize>) -> Result<Expr> {
+        let row = table.whole_row(table.relation.and_then(|id| self.catalog.type_by_oid(id)), position.into());
+        self.charge_expr_memory(&row).map(|()| row)
     }
 }

@@ -8,6 +8,22 @@ pub(super) fn default_column_name(ast: &ast::Expr) -> Option<String> {
     implied_column_name(ast).map(|(name, _)| name)
 }
 
+fn first_column_name(mut body: &ast::SetExpr) -> Option<String> {
+    while let ast::SetExpr::SetOperation { left, .. } = body {
+        body = left;
+    }
+    match body {
+        ast::SetExpr::Query(query) => first_column_name(&query.body),
+        ast::SetExpr::Values(_) => Some("column1".to_owned()),
+        ast::SetExpr::Select(select) => match select.projection.first()? {
+            SelectItem::UnnamedExpr(expr) => default_column_name(expr),
+            SelectItem::ExprWithAlias { alias, .. } => Some(case_fold_ident(alias)),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
 /// Returns the column name that an expression implies, and whether the name is strong. A weak name (from a cast or
 /// `CASE`, for example) is used only if no inner expression has a strong one.
 fn implied_column_name(ast: &ast::Expr) -> Option<(String, bool)> {
@@ -44,15 +60,7 @@ fn implied_column_name(ast: &ast::Expr) -> Option<(String, bool)> {
         Ast::Exists { negated: false, .. } => own("exists"),
         Ast::Array(_) => own("array"),
         Ast::Tuple(_) => own("row"),
-        Ast::Subquery(query) => match query.body.as_ref() {
-            ast::SetExpr::Select(select) => match select.projection.first()? {
-                SelectItem::UnnamedExpr(expr) => implied_column_name(expr).map(|(name, _)| (name, true)),
-                SelectItem::ExprWithAlias { alias, .. } => Some((case_fold_ident(alias), true)),
-                _ => None,
-            },
-            _ => None,
-        },
-        Ast::Value(ast::ValueWithSpan { value: ast::Value::Boolean(_), .. }) => Some(("bool".to_string(), false)),
+        Ast::Subquery(query) => own(first_column_name(&query.body).as_deref().unwrap_or("?column?")),
         Ast::Value(ast::ValueWithSpan { value: ast::Value::NationalStringLiteral(_), .. }) => {
             Some(("bpchar".to_string(), false))
         }

@@ -46,9 +46,27 @@ pub(super) fn has_only_body(query: &ast::Query) -> bool {
         && !has_foreign_clause
 }
 
+/// Moves the clauses after `(query)` into the parentheses, unless that query has the same ones.
+fn merge_parenthesized(outer: &ast::Query) -> Option<Box<ast::Query>> {
+    let SetExpr::Query(inner) = without_parentheses(&outer.body) else { return None };
+    let clauses =
+        |it: &ast::Query| [it.with.is_some(), it.order_by.is_some(), it.limit_clause.is_some() || it.fetch.is_some()];
+    if clauses(outer).into_iter().zip(clauses(inner)).any(|(outside, inside)| outside && inside) {
+        return None;
+    }
+    let mut merged = inner.clone();
+    merged.with = merged.with.take().or_else(|| outer.with.clone());
+    merged.order_by = merged.order_by.take().or_else(|| outer.order_by.clone());
+    merged.limit_clause = merged.limit_clause.take().or_else(|| outer.limit_clause.clone());
+    merged.fetch = merged.fetch.take().or_else(|| outer.fetch.clone());
+    merged.locks.extend_from_slice(&outer.locks);
+    Some(merged)
+}
+
 impl Binder<'_> {
     /// Binds a query. `expected` gives the target column types if the query feeds another statement.
     pub fn bind_query(&mut self, query: &ast::Query, expected: Option<&[Type]>) -> Result<BoundQuery> {
+        self.is_in_statement = true;
         let visible = self.ctes.len();
         let aggregates = std::mem::replace(&mut self.aggregates, Aggregates::Refused("VALUES"));
         self.outer_queries.push(OuterQuery { aggregates, scopes: self.scopes.len() });
@@ -78,6 +96,9 @@ impl Binder<'_> {
         ];
         if let Some((_, what)) = extras.iter().find(|(present, _)| *present) {
             return Err(SqlError::unsupported(what));
+        }
+        if let Some(merged) = merge_parenthesized(query) {
+            return self.with_subquery_depth(|binder| binder.bind_query_clauses(&merged, expected));
         }
         let is_top_level = std::mem::take(&mut self.is_top_level);
         if let Some(with) = &query.with {
@@ -120,14 +141,25 @@ impl Binder<'_> {
         if let Some(bounds) = bounds {
             plan = Plan::Limit { input: Box::new(plan), bounds };
         }
-        // Drop the columns that were only needed for sorting, and duplicate those selected more than once.
-        let ids: Vec<_> = columns.iter().map(|column| column.id).collect();
-        if plan.output_columns() != ids {
-            let columns =
-                columns.iter().map(|column| (column.id, Expr::column(column.id, column.ty.clone()))).collect();
-            plan = Plan::Project { input: Box::new(plan), columns };
+        Ok(self.project_outputs(plan, columns))
+    }
+
+    /// Drops the columns that were only needed for sorting. A column that is selected again gets its own id, since an
+    /// enclosing query can group by only one of the two.
+    fn project_outputs(&mut self, plan: Plan, mut columns: Vec<OutputColumn>) -> BoundQuery {
+        if plan.output_columns().into_iter().eq(columns.iter().map(|column| column.id)) {
+            return BoundQuery { plan, columns };
         }
-        Ok(BoundQuery { plan, columns })
+        let mut values: Vec<(_, Expr)> = Vec::new();
+        for column in &mut columns {
+            let value = Expr::column(column.id, column.ty.clone());
+            if values.iter().any(|(id, _)| *id == column.id) {
+                column.id = self.copy_column_id(column.id);
+                self.remember_fields(column.id, self.fields_of(&value));
+            }
+            values.push((column.id, value));
+        }
+        BoundQuery { plan: Plan::Project { input: Box::new(plan), columns: values }, columns }
     }
 
     /// Plans `FETCH FIRST n ROWS WITH TIES`: sorts the rows and keeps those whose rank is at most the offset plus `n`.
@@ -190,13 +222,7 @@ impl Binder<'_> {
         let mut keys: Vec<SortKey> = Vec::new();
         let scope = self.derived_table_scope(&query, None)?;
         for key in order {
-            let position = match &key.expr {
-                ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => {
-                    digits.parse().ok()
-                }
-                _ => None,
-            };
-            let expr = match position {
+            let expr = match super::select::column_ordinal(&key.expr) {
                 Some(number) => {
                     let at: usize = number;
                     let Some(column) = at.checked_sub(1).and_then(|at| query.columns.get(at)) else {
@@ -341,9 +367,10 @@ impl Binder<'_> {
         if values.explicit_row || values.value_keyword {
             return Err(SqlError::unsupported("ROW in VALUES"));
         }
-        let width = values.rows.first().map_or(0, |row| row.content.len());
+        let written = self.expand_values(&values.rows)?;
+        let width = written.first().map_or(0, |row| row.content.len());
         let mut bound = Vec::new();
-        for row in &values.rows {
+        for row in written.iter() {
             if row.content.len() != width {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "VALUES lists must all be the same length"));
             }
@@ -389,11 +416,12 @@ impl Binder<'_> {
             Some(_) => return Err(SqlError::unsupported("this form of LIMIT")),
         };
         let one = ast::Expr::Value(ast::Value::Number("1".to_string(), false).into());
+        let source = self.source.clone();
         if let Some(fetch) = &query.fetch {
             if fetch.percent || limit.is_some() {
                 return Err(SqlError::unsupported("this form of FETCH"));
             }
-            limit = Some(fetch.quantity.as_ref().unwrap_or(&one));
+            limit = Some(source.extracted_clauses().fetch_count(fetch.quantity.as_ref().unwrap_or(&one)));
         }
         // LIMIT ALL and LIMIT NULL mean no limit.
         let mut bind = |ast: Option<&ast::Expr>, clause: &'static str| -> Result<Option<Expr>> {
@@ -401,6 +429,11 @@ impl Binder<'_> {
             let pos = self.expr_position(ast);
             self.aggregates = Aggregates::Refused(clause);
             let expr = self.without_set_functions(clause, |binder| binder.bind_expr(ast))?;
+            if expr.ty() != Type::Unknown && !rockpool_types::can_cast(&expr.ty(), &Type::Int8, CastContext::Assignment)
+            {
+                let message = format!("argument of {clause} must be type bigint, not type {}", expr.ty());
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(pos.get()));
+            }
             let expr = self.coerce(expr, &Type::Int8, CastContext::Assignment, pos)?;
             Ok((!matches!(expr, Expr::Constant(Value::Null, _))).then_some(expr))
         };

@@ -1,6 +1,7 @@
 //! Binds row values and their fields. The type `record` does not tell what the fields are, so they are derived from
 //! the expression that makes the record.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use rockpool_parser::name::case_fold_ident;
@@ -9,31 +10,93 @@ use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::Binder;
-use super::expr::not;
+use super::expr::{is_star, not};
 use super::select::OUTPUT_COLUMNS_MAX;
 
 /// The names and types of a record's fields.
 pub(super) type Fields = Arc<[(String, Type)]>;
+
+type ValuesRow = ast::Parens<Vec<ast::Expr>>;
 
 impl Binder<'_> {
     /// Binds `ROW(a, b)` or `(a, b)`, in which `t.*` stands for the columns of `t`.
     pub(super) fn bind_row_constructor(&mut self, items: &[&ast::Expr]) -> Result<Expr> {
         let mut fields = Vec::new();
         for item in items {
-            match item {
-                ast::Expr::QualifiedWildcard(name, _) => {
-                    for column in &self.find_star_table(name)?.columns {
-                        fields.push(self.column_reference(column, None)?);
-                    }
-                    if fields.len() > OUTPUT_COLUMNS_MAX {
-                        let message = format!("ROW expressions can have at most {OUTPUT_COLUMNS_MAX} entries");
-                        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
-                    }
-                }
-                other => fields.push(self.bind_defaulting_to_text(other)?),
+            match self.bind_star(item)? {
+                Some(expanded) => fields.extend(expanded.into_iter().map(|(_, field)| field)),
+                None => fields.push(self.bind_defaulting_to_text(item)?),
+            }
+            if fields.len() > OUTPUT_COLUMNS_MAX.max(items.len()) {
+                let message = format!("ROW expressions can have at most {OUTPUT_COLUMNS_MAX} entries");
+                return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
             }
         }
         Ok(Expr::Record(fields, None))
+    }
+
+    /// Expands a list item of the form `t.*` or `(row).*` into named values. Returns `None` for any other item.
+    pub(super) fn bind_star(&mut self, item: &ast::Expr) -> Result<Option<Vec<(String, Expr)>>> {
+        let row = match super::select::unnested(item) {
+            ast::Expr::QualifiedWildcard(name, _) => {
+                let columns = self.find_star_table(name)?.columns.iter();
+                return columns
+                    .map(|it| Ok((it.name.clone(), self.column_reference(it, None)?)))
+                    .collect::<Result<_>>()
+                    .map(Some);
+            }
+            ast::Expr::CompoundFieldAccess { root, access_chain } if is_star(item) => {
+                self.bind_subscript(root, &access_chain[..access_chain.len() - 1], item)?
+            }
+            _ => return Ok(None),
+        };
+        match self.expand_record(&row)? {
+            None if row.ty() == Type::Record => {
+                Err(self.unsupported_error("selecting the fields of an anonymous record", item))
+            }
+            None => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("type {} is not composite", row.ty()))),
+            fields => Ok(fields),
+        }
+    }
+
+    /// Replaces each star in a list with placeholders for its values.
+    pub(super) fn expand_stars<'e>(
+        &mut self,
+        items: impl IntoIterator<Item = &'e ast::Expr>,
+    ) -> Result<Vec<ast::Expr>> {
+        let mut expanded = Vec::new();
+        for item in items {
+            let Some(fields) = self.bind_star(item)? else {
+                expanded.push(item.clone());
+                continue;
+            };
+            self.runtime.charge_memory_bytes(fields.len() * (size_of::<ast::Expr>() + size_of::<Expr>()))?;
+            expanded.extend(fields.into_iter().map(|(_, field)| self.placeholder_for(field)));
+        }
+        Ok(expanded)
+    }
+
+    /// Returns the fields of a row constructor, with its stars expanded.
+    pub(super) fn expand_row_constructor(&mut self, row: &ast::Expr) -> Result<Option<Vec<ast::Expr>>> {
+        let fields = match super::select::unnested(row) {
+            ast::Expr::Tuple(items) => Some(self.expand_stars(items)),
+            ast::Expr::Function(call) => {
+                let call = ast::Expr::Function(super::call::with_stars_as_rows(call).into_owned());
+                super::expr::row_items(&call).map(|items| self.expand_stars(items))
+            }
+            _ => None,
+        };
+        fields.transpose()
+    }
+
+    pub(super) fn expand_values<'v>(&mut self, rows: &'v [ValuesRow]) -> Result<Cow<'v, [ValuesRow]>> {
+        let mut rows = Cow::Borrowed(rows);
+        if rows.iter().flat_map(|row| &row.content).any(is_star) {
+            for row in rows.to_mut() {
+                row.content = self.expand_stars(&row.content)?;
+            }
+        }
+        Ok(rows)
     }
 
     /// Returns the fields of a record, or of the records in an array, if they are known before execution.
@@ -84,7 +147,7 @@ impl Binder<'_> {
         let (name, pos, ty) = (case_fold_ident(field), self.ident_position(field), row.ty());
         if ty != Type::Record && ty.fields().is_none() {
             let message = format!("column notation .{name} applied to type {ty}, which is not a composite type");
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos));
+            return self.bind_field_as_call(row, field, SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos));
         }
         let Some(fields) = self.fields_of(&row) else {
             return Err(SqlError::unsupported("selecting a field of an anonymous record").at(pos));
@@ -93,7 +156,7 @@ impl Binder<'_> {
             Some(at) => Ok(select_field(&row, at, &fields)),
             None => {
                 let message = format!("column \"{name}\" not found in data type {ty}");
-                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos))
+                self.bind_field_as_call(row, field, SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos))
             }
         }
     }
@@ -156,6 +219,7 @@ impl Binder<'_> {
 fn select_field(row: &Expr, at: usize, fields: &Fields) -> Expr {
     match row {
         Expr::Record(values, _) => values[at].clone(),
+        Expr::Coalesce(list, _) if list.len() == 1 => select_field(&list[0], at, fields),
         _ => Expr::intrinsic(Intrinsic::Field(at), vec![row.clone()], fields[at].1.clone()),
     }
 }

@@ -149,7 +149,11 @@ impl Binder<'_> {
     /// Returns the scope entry for a relation under the name `written`, which may be an earlier one.
     pub(super) fn relation_scope(&self, table: &Table, written: &[String], ids: &[ColumnId]) -> ScopeTable {
         let entry = scope_entry(table, written.last().unwrap_or(&table.name), ids, self.column_names(table, written));
-        ScopeTable { schema: Some(written.iter().rev().nth(1).unwrap_or(&table.schema).clone()), ..entry }
+        ScopeTable {
+            schema: Some(written.iter().rev().nth(1).unwrap_or(&table.schema).clone()),
+            relation: Some(table.id),
+            ..entry
+        }
     }
 
     /// Returns the positions and names of the columns that the text being bound can see.

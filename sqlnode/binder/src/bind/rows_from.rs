@@ -10,7 +10,15 @@ use super::{Binder, Scope, ScopeColumn, ScopeTable};
 /// Each function makes the plan deeper.
 const FUNCTIONS_MAX: usize = 32;
 
-fn as_call(item: &FunctionArg) -> Result<(&ast::ObjectName, ast::FunctionArgumentList)> {
+/// Returns a function's name, arguments and column definitions. The parser wraps one with definitions in a subquery.
+fn as_call(item: &FunctionArg) -> Result<(&ast::ObjectName, ast::FunctionArgumentList, Option<&ast::TableAlias>)> {
+    if let FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Subquery(query))) = item
+        && let Some(from) = query.body.as_select().filter(|it| it.projection.is_empty()).and_then(|it| it.from.first())
+        && let ast::TableFactor::Table { name, args: Some(list), alias, .. } = &from.relation
+    {
+        let list = ast::FunctionArgumentList { duplicate_treatment: None, args: list.args.clone(), clauses: vec![] };
+        return Ok((name, list, alias.as_ref()));
+    }
     match item {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(ast::Expr::Function(ast::Function {
             name,
@@ -18,7 +26,7 @@ fn as_call(item: &FunctionArg) -> Result<(&ast::ObjectName, ast::FunctionArgumen
             over: None,
             filter: None,
             ..
-        }))) => Ok((name, list.clone())),
+        }))) => Ok((name, list.clone(), None)),
         other => Err(SqlError::unsupported(format!("{other} in ROWS FROM"))),
     }
 }
@@ -33,9 +41,9 @@ impl Binder<'_> {
     ) -> Result<(Plan, Scope, bool)> {
         match items {
             [] => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "ROWS FROM needs a function")),
-            [only] => {
+            [only] if as_call(only)?.2.is_none() => {
                 return as_call(only)
-                    .and_then(|(name, list)| self.bind_function_factor(name, list, alias, ordinality, left));
+                    .and_then(|(name, list, _)| self.bind_function_factor(name, list, alias, ordinality, left));
             }
             _ if items.len() > FUNCTIONS_MAX => {
                 return Err(SqlError::new(
@@ -47,8 +55,8 @@ impl Binder<'_> {
         }
         let (mut plan, mut entry, mut numbers) = (Plan::single_empty_row(), ScopeTable::default(), Vec::new());
         for item in items {
-            let (name, list) = as_call(item)?;
-            let (rows, mut scope, _) = self.bind_function_factor(name, list, None, true, left)?;
+            let (name, list, definitions) = as_call(item)?;
+            let (rows, mut scope, _) = self.bind_function_factor(name, list, definitions, true, left)?;
             let mut own = scope.tables.pop().unwrap_or_default();
             let number = own.columns.pop().ok_or_else(|| SqlError::internal("a function's rows have no numbers"))?;
             let (earlier, number) = (Expr::Coalesce(numbers.clone(), Type::Int8), number.to_expr(Position::default()));

@@ -35,6 +35,8 @@ pub(super) struct ScopeTable {
     pub(super) key: Vec<ColumnId>,
     /// The value of the system column `tableoid`, for a stored or system table.
     pub(super) oid: Option<u32>,
+    /// The id of the table or view that a statement names.
+    pub(super) relation: Option<u32>,
     /// The system column `xmax`, in the RETURNING list of an INSERT.
     pub(super) xmax: Option<ColumnId>,
     /// A column that is NULL only if an outer join found no row of this table.
@@ -108,13 +110,20 @@ impl Scope {
 
 impl ScopeTable {
     /// Returns the value of the table's name as an expression.
-    pub(super) fn whole_row(&self, position: Position) -> Expr {
+    pub(super) fn whole_row(&self, row_type: Option<Type>, position: Position) -> Expr {
         if let ([column], true) = (self.columns.as_slice(), self.scalar) {
             return column.to_expr(position);
         }
         let fields = self.columns.iter().map(|field| field.to_expr(position)).collect();
-        let names = self.columns.iter().map(|field| field.name.clone()).collect();
-        self.null_if_missing(Expr::Record(fields, Some(names)))
+        let names: Arc<[String]> = self.columns.iter().map(|field| field.name.clone()).collect();
+        // An alias or an older view may know other columns than the row type has.
+        let row_type = row_type.filter(|ty| ty.fields().is_some_and(|fields| fields.names().iter().eq(names.iter())));
+        let row = Expr::Record(fields, Some(names));
+        self.null_if_missing(match row_type {
+            // Unlike a cast, this neither copies the fields nor checks their domains.
+            Some(ty) => Expr::Coalesce(vec![row], ty),
+            None => row,
+        })
     }
 
     /// Makes a value NULL where an outer join found no row of this table.

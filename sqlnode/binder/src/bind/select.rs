@@ -7,7 +7,7 @@
 //! ORDER BY belongs to the enclosing query, but can refer to anything that the select list can. So its expressions are
 //! bound here and carried as extra columns.
 
-use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::name::{EMPTY_LIST_MARKER, case_fold_ident};
 use rockpool_plan::{ColumnId, Expr, FunctionCall, JoinKind, Plan, SortKey, Window};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, GroupByExpr, SelectItem, SelectItemQualifiedWildcardKind};
@@ -134,7 +134,9 @@ impl Binder<'_> {
             let all = items.iter_mut().map(|item| &mut item.expr).chain(having.as_mut());
             let all = all.chain(order_exprs.iter_mut().map(|(key, _)| &mut key.expr));
             let all = all.chain(distinct_on.iter_mut().map(|(key, _)| key));
-            let all = all.chain(windows.iter_mut().flat_map(Window::exprs_mut));
+            // A frame offset is evaluated without a row, so it must not become a grouped value.
+            let all = all
+                .chain(windows.iter_mut().flat_map(Window::exprs_mut).filter(|it| !it.referenced_columns().is_empty()));
             for expr in all.chain(set_functions.iter_mut().flat_map(|call| &mut call.args)) {
                 self.rewrite_for_grouping(expr, &mut grouping)?;
             }
@@ -193,8 +195,10 @@ impl Binder<'_> {
                 plan = Plan::Distinct { input: Box::new(plan), keys };
             }
             Some(ast::Distinct::On(_)) => {
-                let leading = order.iter().take(distinct_on.len());
-                if !leading.clone().all(|key| {
+                let is_first =
+                    |at: &usize| !distinct_on[..*at].iter().any(|it| it.is_structurally_equal(&distinct_on[*at]));
+                let mut leading = order.iter().take((0..distinct_on.len()).filter(is_first).count());
+                if !leading.all(|key| {
                     distinct_on.iter().any(|expr| expr.uncollated().is_structurally_equal(key.expr.uncollated()))
                 }) {
                     let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
@@ -241,15 +245,12 @@ impl Binder<'_> {
         let mut items = Vec::new();
         for item in projection {
             match item {
-                SelectItem::UnnamedExpr(ast::Expr::Nested(inner))
-                    if matches!(**inner, ast::Expr::QualifiedWildcard(..)) =>
+                SelectItem::UnnamedExpr(ast::Expr::Identifier(name)) if name.value == EMPTY_LIST_MARKER => {}
+                SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }
+                    if super::expr::is_star(expr) =>
                 {
-                    items.extend(self.bind_record_star(inner)?);
-                }
-                SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain })
-                    if is_all_fields(access_chain) =>
-                {
-                    items.extend(self.bind_record_star(root)?);
+                    let fields = self.bind_star(expr)?.into_iter().flatten();
+                    items.extend(fields.map(|(name, expr)| SelectListItem { name, expr, source: None, written: None }));
                 }
                 SelectItem::UnnamedExpr(ast) => {
                     let item = self.bind_select_item(ast, None, expected.and_then(|types| types.get(items.len())))?;
@@ -270,7 +271,7 @@ impl Binder<'_> {
                     items.extend(self.star_items(scope.star_columns().take(OUTPUT_COLUMNS_MAX + 1))?);
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
-                    reject_wildcard_options(options)?;
+                    reject_wildcard_options(&ast::WildcardAdditionalOptions { opt_alias: None, ..options.clone() })?;
                     items.extend(self.star_items(self.find_star_table(name)?.columns.iter())?);
                 }
                 _ => return Err(SqlError::unsupported("this item of a select list")),
@@ -308,21 +309,6 @@ impl Binder<'_> {
         columns.map(item).collect()
     }
 
-    /// Binds `(row).*`.
-    fn bind_record_star(&mut self, ast: &ast::Expr) -> Result<Vec<SelectListItem>> {
-        let row = self.bind_expr(ast)?;
-        match self.expand_record(&row)? {
-            Some(fields) => Ok(fields
-                .into_iter()
-                .map(|(name, expr)| SelectListItem { name, expr, source: None, written: None })
-                .collect()),
-            None if row.ty() == Type::Record => {
-                Err(self.unsupported_error("selecting the fields of an anonymous record", ast))
-            }
-            None => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("type {} is not composite", row.ty()))),
-        }
-    }
-
     fn bind_select_item(
         &mut self,
         ast: &ast::Expr,
@@ -353,6 +339,7 @@ impl Binder<'_> {
         };
         let name =
             alias.map_or_else(|| default_column_name(ast).unwrap_or_else(|| "?column?".to_string()), case_fold_ident);
+        self.note_ctid_output(&name, ast);
         let written = expr.has_subquery().then(|| Box::new(ast.clone()));
         Ok(SelectListItem { name, expr, source, written })
     }
@@ -378,7 +365,7 @@ impl Binder<'_> {
                 }
             };
         }
-        if let ast::Expr::Identifier(ident) = ast {
+        if let ast::Expr::Identifier(ident) = unnested(ast) {
             let name = case_fold_ident(ident);
             let mut named = items.iter().enumerate().filter(|(_, item)| item.name == name);
             if let Some((at, first)) = named.next() {
@@ -414,7 +401,7 @@ fn split_set_functions(
 
 /// Laterally joins a plan with set-returning calls. Independent calls run in lockstep, and a call that reads another's
 /// result is joined afterwards.
-fn join_set_functions(mut plan: Plan, mut functions: Vec<FunctionCall>) -> Plan {
+pub(super) fn join_set_functions(mut plan: Plan, mut functions: Vec<FunctionCall>) -> Plan {
     while !functions.is_empty() {
         let later: Vec<ColumnId> = functions.iter().map(|call| call.column).collect();
         let (ready, waiting): (Vec<_>, Vec<_>) = functions.into_iter().partition(|call| {
@@ -428,9 +415,12 @@ fn join_set_functions(mut plan: Plan, mut functions: Vec<FunctionCall>) -> Plan 
     plan
 }
 
-/// Recognizes the `.*` of `(row).*`, which the parser passes as a field name that no statement can spell.
-pub(super) fn is_all_fields(chain: &[ast::AccessExpr]) -> bool {
-    matches!(chain, [ast::AccessExpr::Dot(ast::Expr::Identifier(field))] if field.value == "\0*")
+/// Strips the parentheses around an expression.
+pub(super) fn unnested(mut ast: &ast::Expr) -> &ast::Expr {
+    while let ast::Expr::Nested(inner) = ast {
+        ast = inner;
+    }
+    ast
 }
 
 fn has_group_by(group_by: &GroupByExpr) -> bool {
@@ -439,7 +429,7 @@ fn has_group_by(group_by: &GroupByExpr) -> bool {
 
 /// Returns the output column position, if the expression is a plain integer literal.
 pub(super) fn column_ordinal(ast: &ast::Expr) -> Option<usize> {
-    match ast {
+    match unnested(ast) {
         ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => digits.parse().ok(),
         _ => None,
     }

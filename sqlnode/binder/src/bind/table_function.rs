@@ -82,6 +82,19 @@ pub(super) fn reject_outside_from(name: &str) -> Result<()> {
         .map_or(Ok(()), |_| Err(SqlError::unsupported(format!("{name} outside FROM"))))
 }
 
+pub(super) fn plain_call(name: ast::ObjectName, list: ast::FunctionArgumentList) -> ast::Function {
+    ast::Function {
+        name,
+        uses_odbc_syntax: false,
+        parameters: ast::FunctionArguments::None,
+        args: ast::FunctionArguments::List(list),
+        filter: None,
+        null_treatment: None,
+        over: None,
+        within_group: vec![],
+    }
+}
+
 impl Binder<'_> {
     pub(super) fn bind_function_factor(
         &mut self,
@@ -95,16 +108,7 @@ impl Binder<'_> {
             return self.bind_rows_from(&list.args, alias, ordinality, left);
         }
         let pos: Position = self.name_position(name).into();
-        let function = ast::Function {
-            name: name.clone(),
-            uses_odbc_syntax: false,
-            parameters: ast::FunctionArguments::None,
-            args: ast::FunctionArguments::List(list),
-            filter: None,
-            null_treatment: None,
-            over: None,
-            within_group: vec![],
-        };
+        let function = plain_call(name.clone(), list);
         let function = with_stars_as_rows(&function);
         let (plan, scope) = self.with_lateral(left, |binder| {
             let mut parts = binder.call_parts(&function, pos)?;

@@ -93,7 +93,7 @@ impl Binder<'_> {
 
     pub(super) fn bind_with(&mut self, with: &ast::With, is_top_level: bool) -> Result<()> {
         let mut names = Vec::new();
-        for cte in &with.cte_tables {
+        for cte in super::with_order::in_dependency_order(with)? {
             let name = case_fold_ident(&cte.alias.name);
             if cte.from.is_some() {
                 return Err(SqlError::unsupported("FROM in WITH"));
@@ -235,9 +235,6 @@ impl Binder<'_> {
         else {
             return not_recursive();
         };
-        if !has_only_body(query) {
-            return not_recursive();
-        }
         let (visible, right) = (self.ctes.len(), without_parentheses(right));
         self.charge_cte_limit()?;
         self.next_cte += 1;
@@ -256,6 +253,9 @@ impl Binder<'_> {
         let (base, step) = bound?;
         if !self.recursive.contains(&number) {
             return not_recursive();
+        }
+        if !has_only_body(query) {
+            return Err(SqlError::unsupported("ORDER BY, LIMIT, OFFSET or a locking clause in a recursive query"));
         }
         let mut columns = base.columns.clone();
         let (base, step) = (self.project_base_term(base), self.project_recursive_term(name, step, &columns)?);
@@ -283,7 +283,7 @@ impl Binder<'_> {
             let bound = binder.with_subquery_depth(|binder| binder.bind_query_body(body, &[], expected))?;
             Ok::<_, SqlError>(BoundQuery { plan: bound.plan, columns: bound.columns })
         };
-        let base = arm(self, left, None)?;
+        let base = arm(self, left, None).map_err(|error| malformed_recursion_error(name, true, error))?;
         let types: Vec<Type> = base.columns.iter().map(|column| column.ty.clone()).collect();
         let rows = SharedRows::Work { barriers: self.recursion_barriers };
         let shared = Some(SharedCte { number, rows, columns: base.columns.clone() });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rockpool_catalog::Sequence;
 use rockpool_catalog::sequences::{self, SequenceRequest};
 use rockpool_catalog::session::{Row, lock_session_state};
-use rockpool_plan::{Expr, Position, SequenceCall, Slot};
+use rockpool_plan::{Expr, Intrinsic, Position, SequenceCall, Slot};
 use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Array, Record, Result, SqlError, SqlState, Value};
 
@@ -126,6 +126,9 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         // As in PostgreSQL, errors caused by row values carry no position in the SQL text.
         Expr::Call { function, args, .. } => {
             stacker::maybe_grow(STACK_RESERVE_BYTES, STACK_SEGMENT_BYTES, || eval_call(function, args, env, ctx))?
+        }
+        Expr::Intrinsic { op, args, .. } if matches!(**op, Intrinsic::Let) => {
+            return eval_let(&args[0], &args[1], env, ctx);
         }
         Expr::Intrinsic { op, args, ty } => super::intrinsic::eval_intrinsic(op, args, ty, env, ctx)?,
         Expr::Compare { op, left, right } => {
@@ -252,6 +255,12 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         Expr::Subquery(subquery) => eval_subquery(subquery, env, ctx)?,
         Expr::RowId => Value::Int8(ctx.runtime.next_hidden_row_id()),
     })
+}
+
+#[inline(never)]
+fn eval_let(operand: &Expr, body: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value> {
+    let elements = [eval(operand, env, ctx)?, Value::Null];
+    eval(body, Env { elements: Some(&elements), ..env }, ctx)
 }
 
 /// Calls a scalar function. Up to two arguments need no allocation.

@@ -133,6 +133,8 @@ pub enum Intrinsic {
     /// Its argument, which is constant within a statement and evaluated once. The cache id is set when columns are
     /// resolved.
     Cached(usize),
+    /// Its second argument, in which the first [`Expr::Element`] stands for the value of its first.
+    Let,
     /// The OID of the leaf that holds a row of a partitioned table. The arguments are the columns at these positions.
     LeafOid(Arc<Table>, Vec<usize>),
     /// A call whose last argument is an array of the values for a variadic parameter.
@@ -154,6 +156,7 @@ impl Intrinsic {
         match self {
             Intrinsic::Field(_) => "field",
             Intrinsic::WithField(_) => "with_field",
+            Intrinsic::Let => "let",
             Intrinsic::Cached(_) => "cached",
             Intrinsic::LeafOid(..) => "tableoid",
             Intrinsic::Variadic(function) => function.name,

@@ -9,7 +9,6 @@ use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
-use crate::bind::select::is_all_fields;
 use crate::bind::{Binder, Scope, ScopeColumn, ScopeTable};
 
 /// All that a plan depends on of a variable.
@@ -73,23 +72,6 @@ fn field_of(number: usize, row: &Type, at: usize, ty: &Type) -> Expr {
     Expr::intrinsic(Intrinsic::Field(at), vec![Expr::Param(number, row.clone())], ty.clone())
 }
 
-/// Returns the name in `r.*`, `(r).*` or `($1).*`.
-fn starred_variable(item: &ast::Expr) -> Option<ast::ObjectName> {
-    let root = match item {
-        ast::Expr::QualifiedWildcard(name, _) => return Some(name.clone()),
-        ast::Expr::CompoundFieldAccess { root, access_chain } if is_all_fields(access_chain) => root,
-        _ => return None,
-    };
-    let ast::Expr::Nested(row) = &**root else { return None };
-    match &**row {
-        ast::Expr::Identifier(name) => Some(vec![name.clone()].into()),
-        ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
-            Some(vec![ast::Ident::new(name)].into())
-        }
-        _ => None,
-    }
-}
-
 impl Variables {
     fn position(&self, parts: &[String]) -> Option<usize> {
         self.names.iter().position(|name| name.parts == parts)
@@ -146,34 +128,6 @@ impl Binder<'_> {
     /// Returns what `name.*` stands for, if the name is that of a row variable.
     pub(in crate::bind) fn row_variable(&self, parts: &[String]) -> Option<&ScopeTable> {
         self.variables().and(self.routines.rows.get(parts))
-    }
-
-    /// Replaces each `name.*` in a routine's VALUES list with the fields of that row.
-    pub(in crate::bind) fn expand_stars_in_values(
-        &self,
-        rows: &[ast::Parens<Vec<ast::Expr>>],
-    ) -> Result<Option<Vec<ast::Parens<Vec<ast::Expr>>>>> {
-        if self.variables().is_none() {
-            return Ok(None);
-        }
-        let mut rows = rows.to_vec();
-        for row in &mut rows {
-            for item in std::mem::take(&mut row.content) {
-                let Some(name) = &starred_variable(&item) else {
-                    row.content.push(item);
-                    continue;
-                };
-                let parts = name.0.iter().filter_map(|part| part.as_ident().cloned());
-                let field = |it: &ScopeColumn| {
-                    ast::Expr::CompoundIdentifier(
-                        parts.clone().chain([ast::Ident::with_quote('"', &it.name)]).collect(),
-                    )
-                };
-                row.content.extend(self.find_star_table(name)?.columns.iter().map(field));
-                self.runtime.charge_memory_bytes(row.content.len() * size_of::<ast::Expr>())?;
-            }
-        }
-        Ok(Some(rows))
     }
 
     pub(in crate::bind) fn bind_transition_table(
