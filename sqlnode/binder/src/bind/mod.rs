@@ -91,7 +91,7 @@ use std::sync::Arc;
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Span;
 
-pub use explain::has_analyze_option;
+pub use explain::{ExplainOptions, explain_options};
 pub use routines::{RoutineUsage, Shape, Variables, aggregate_function, bind_variable_type, choose_by_types};
 pub use types::bind_type;
 

@@ -13,6 +13,7 @@ mod conversion;
 mod deparse;
 mod dml;
 mod explain;
+mod explain_json;
 mod expr;
 mod inverted;
 mod keys;
@@ -34,6 +35,7 @@ pub use dml::{
     MergeClause, OnConflict, Returning, RowChecks, StatementPlan, Update, ViewCheck,
 };
 pub use explain::{RowCounts, explain_statement};
+pub use explain_json::explain_as_json;
 pub use expr::{ColumnId, CompareOp, Expr, Intrinsic, Memo, Position, SequenceCall, Slot, Subquery, SubqueryKind};
 pub use inverted::{InvertedCondition, InvertedTest};
 pub use keys::{ComparisonCast, KeyPart, KeyPath, KeyShape, KeyTest, like_prefix};

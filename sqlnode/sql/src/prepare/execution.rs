@@ -9,8 +9,8 @@ use rockpool_catalog::session::{
 };
 use rockpool_executor as exec;
 use rockpool_plan::env::{Context, Runtime};
-use rockpool_plan::{RowCounts, explain_statement};
-use rockpool_types::{Result, SqlError, SqlState, Store, Value};
+use rockpool_plan::{RowCounts, explain_as_json, explain_statement};
+use rockpool_types::{CastContext, Result, SqlError, SqlState, Store, Type, Value, cast};
 
 use super::cache::Caches;
 use super::nested;
@@ -138,15 +138,24 @@ pub(super) fn run_prepared(
     for (value, ty) in runtime.params.iter().zip(&prepared.params).filter(|(_, ty)| ty.has_domain()) {
         exec::check_domains(value, ty, &Context::new(&*store, runtime))?;
     }
-    if let (Action::Run(plan) | Action::Analyze(plan), true) = (&prepared.action, prepared.calls_nextval) {
+    if let (Action::Run(plan) | Action::Analyze(plan, _), true) = (&prepared.action, prepared.calls_nextval) {
         runtime.changed_tables.replace(plan.changes().map(|change| change.parts().1.id).collect());
     }
     let tag = match &prepared.action {
         Action::Run(plan) => exec::run_statement(plan, prepared.calls_nextval, store, runtime, sink)?,
-        Action::Analyze(plan) => {
+        Action::Analyze(plan, options) => {
+            let now_us = || runtime.with_eval_context(|eval| eval.backends().map(|backends| backends.now_us()));
+            let started = now_us().filter(|_| options.summary);
             runtime.row_counts.replace(Some(RowCounts::new()));
             exec::run_statement(plan, false, store, runtime, &mut DiscardedRows)?;
-            send_lines(&explain_statement(plan, runtime.row_counts.take().as_ref()), sink)?
+            let elapsed_ms = started.zip(now_us()).map(|(start, end)| (end - start) as f64 / 1e3);
+            send_plan(
+                &explain_statement(plan, runtime.row_counts.take().as_ref()),
+                options.json,
+                elapsed_ms,
+                runtime,
+                sink,
+            )?
         }
         Action::Ddl => {
             compat::require_migrated(&prepared.catalog)?;
@@ -169,7 +178,7 @@ pub(super) fn run_prepared(
             context.settings.set(setting, role, *local).map(|_| CommandTag::Command("SET"))?
         }
         Action::Channel(command) => command.run(store, runtime.session).map(|()| CommandTag::Command(command.tag()))?,
-        Action::Explain(lines) => send_lines(lines, sink)?,
+        Action::Explain(lines, options) => send_plan(lines, options.json, None, runtime, sink)?,
         Action::CollectStatistics(tag, tables) => {
             exec::analyze_tables(tables, store, runtime)?;
             CommandTag::Command(tag)
@@ -186,8 +195,23 @@ pub(super) fn run_prepared(
     Ok(tag)
 }
 
-fn send_lines(lines: &[String], sink: &mut dyn RowSink) -> Result<CommandTag> {
-    let _ = sink.rows(lines.iter().map(|line| vec![Value::text(line)]).collect())?;
+fn send_plan(
+    lines: &[String],
+    as_json: bool,
+    elapsed_ms: Option<f64>,
+    runtime: &Runtime<'_>,
+    sink: &mut dyn RowSink,
+) -> Result<CommandTag> {
+    let rows = if as_json {
+        let text = Value::text(explain_as_json(lines, elapsed_ms));
+        vec![vec![
+            runtime.with_eval_context(|eval| cast(&text, &Type::Text, &Type::Json, CastContext::Explicit, eval))?,
+        ]]
+    } else {
+        let time = elapsed_ms.map(|ms| format!("Execution Time: {ms:.3} ms"));
+        lines.iter().chain(&time).map(|line| vec![Value::text(line)]).collect()
+    };
+    let _ = sink.rows(rows)?;
     Ok(CommandTag::Command("EXPLAIN"))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use rockpool_binder::{Binder, Variables, has_analyze_option};
+use rockpool_binder::{Binder, Variables, explain_options};
 use rockpool_catalog::session::SessionInfo;
 use rockpool_catalog::{Catalog, Relation, Sequence, depend_on_whole_catalog, dependency_keys};
 use rockpool_executor as exec;
@@ -215,7 +215,7 @@ fn plan_statement(
             if format.is_some() || *estimate || *query_plan {
                 return Err(SqlError::unsupported("an option of EXPLAIN"));
             }
-            let analyze = has_analyze_option(options.as_deref().unwrap_or_default())? || *analyze;
+            let options = explain_options(options.as_deref().unwrap_or_default(), *analyze)?;
             if !matches!(
                 inner.as_ref(),
                 Ast::Query(_) | Ast::Insert(_) | Ast::Update(_) | Ast::Delete(_) | Ast::Merge(_)
@@ -223,9 +223,13 @@ fn plan_statement(
                 return Err(SqlError::unsupported("EXPLAIN of this statement"));
             }
             let (plan, _) = plan_rows_statement(binder.bind_rows_statement(inner)?, binder, runtime)?;
-            let action =
-                if analyze { Action::Analyze(Box::new(plan)) } else { Action::Explain(explain_statement(&plan, None)) };
-            let column = Column { name: "QUERY PLAN".to_string(), ty: Type::Text, table_oid: 0, column_number: 0 };
+            let action = if options.analyze {
+                Action::Analyze(Box::new(plan), options)
+            } else {
+                Action::Explain(explain_statement(&plan, None), options)
+            };
+            let ty = if options.json { Type::Json } else { Type::Text };
+            let column = Column { name: "QUERY PLAN".to_string(), ty, table_oid: 0, column_number: 0 };
             Ok((Some(vec![column]), action))
         }
         _ => Err(SqlError::internal("session-level statement was passed to the planner")),

@@ -26,7 +26,7 @@ pub(super) const PLAN_TEXT_BYTES_MAX: usize = 8 * 1024;
 pub(super) enum Action {
     Run(Box<StatementPlan>),
     /// EXPLAIN ANALYZE, which runs the statement and discards its rows.
-    Analyze(Box<StatementPlan>),
+    Analyze(Box<StatementPlan>, rockpool_binder::ExplainOptions),
     Ddl,
     /// `SET CONSTRAINTS`: the constraint names (empty for all), and whether to defer them.
     SetConstraints(Vec<Vec<String>>, bool),
@@ -34,7 +34,7 @@ pub(super) enum Action {
     /// `SET ROLE` or `SET SESSION AUTHORIZATION`: the setting, the role, and whether it is local.
     SetRole(String, String, bool),
     /// The output lines of EXPLAIN.
-    Explain(Vec<String>),
+    Explain(Vec<String>, rockpool_binder::ExplainOptions),
     /// ANALYZE or VACUUM, with its command tag.
     CollectStatistics(&'static str, Vec<Arc<Table>>),
     Lock(TableLocks),
@@ -212,8 +212,8 @@ impl Prepared {
     pub fn is_read_only(&self) -> bool {
         match &self.action {
             _ if self.routines.may_write => false,
-            Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
-            Action::Explain(_)
+            Action::Run(plan) | Action::Analyze(plan, _) => plan.changes().next().is_none(),
+            Action::Explain(..)
             | Action::Lock(_)
             | Action::Nothing(_)
             | Action::Channel(_)
