@@ -11,6 +11,7 @@ from .statement import Statement
 
 FIRST_USER_OID = 16384
 SESSION_SETUP = "SET search_path = sqldiff; SET timezone = 'UTC'; SET datestyle = 'ISO, MDY'; SET statement_timeout = '20s'"
+TEMPORARY_TABLES = "SELECT relname FROM pg_class WHERE relnamespace = pg_my_temp_schema() AND relkind IN ('r', 'p')"
 ROLES = ["sqldiff_a", "sqldiff_b"]
 NOTIFICATION_WAIT_SECONDS = 10
 
@@ -70,7 +71,10 @@ class Server:
     def clear(self) -> None:
         for at, session in enumerate(self.sessions):
             self.require("ROLLBACK", at)
-            self.require("DISCARD ALL", at)
+            # After DISCARD ALL a node drops the temporary schema in the background, which can fail the next case with 40001.
+            self.require("RESET ROLE; RESET ALL; CLOSE ALL; DEALLOCATE ALL; UNLISTEN *", at)
+            for (table,) in self.require(TEMPORARY_TABLES, at).rows:
+                self.require(f"DROP TABLE IF EXISTS pg_temp.{table} CASCADE", at)
             while session.pgconn.notifies():
                 pass
         self.require("DROP SCHEMA sqldiff CASCADE")
