@@ -6,6 +6,8 @@ use sqlparser::ast::{self, BinaryOperator};
 
 use super::Binder;
 use super::expr::{not, operator_symbol, row_fields};
+use super::record::has_starred_field;
+use super::select::unnested;
 use super::user_type::without_domain;
 
 fn too_many_dimensions(dimensions: usize) -> SqlError {
@@ -22,7 +24,12 @@ impl Binder<'_> {
         op: &BinaryOperator,
         right: &ast::Expr,
     ) -> Result<Option<Expr>> {
-        if let (Some(lefts), ast::Expr::Subquery(query)) = (row_fields(left), right)
+        let is_row = |side: &ast::Expr| row_fields(side).is_some() || has_starred_field(side);
+        if !is_row(left) || !(is_row(right) || matches!(unnested(right), ast::Expr::Subquery(_))) {
+            return Ok(None);
+        }
+        let (left, right) = (&*self.without_stars(left)?, &*self.without_stars(right)?);
+        if let (Some(lefts), ast::Expr::Subquery(query)) = (row_fields(left), unnested(right))
             && let Some(symbol) = operator_symbol(op).filter(|symbol| CompareOp::parse(symbol).is_some())
         {
             return self.bind_row_and_subquery(&lefts, &symbol, query, self.expr_position(left)).map(Some);
@@ -355,6 +362,7 @@ impl Binder<'_> {
         all: bool,
         position: Position,
     ) -> Result<Expr> {
+        let left = &*self.without_stars(left)?;
         if let Some(fields) = row_fields(left) {
             return self.bind_row_in_subquery(&fields, symbol, query, all, position);
         }
@@ -440,7 +448,7 @@ impl Binder<'_> {
 }
 
 /// Compares two records as row constructors are compared, where a NULL field can make the result unknown.
-fn compare_by_field(symbol: &str, left: Expr, right: Expr) -> Result<Expr> {
+pub(super) fn compare_by_field(symbol: &str, left: Expr, right: Expr) -> Result<Expr> {
     let function = rockpool_types::func::resolve_operator(symbol, Some(&Type::Record), &Type::Record)?;
     Ok(Expr::Call { function: function.into(), args: vec![left, right], position: Position::default() })
 }

@@ -434,8 +434,9 @@ impl Binder<'_> {
             AssignmentTarget::ColumnName(name) => return Ok(vec![(name, Cow::Borrowed(&assignment.value))]),
             AssignmentTarget::Tuple(names) => (names, super::select::unnested(&assignment.value)),
         };
-        let values = match (value, self.expand_row_constructor(value)?) {
-            (_, Some(fields)) => fields,
+        let row = self.without_stars(value)?;
+        let values = match (value, super::expr::row_fields(&row)) {
+            (_, Some(fields)) => fields.into_iter().cloned().collect(),
             (ast::Expr::Subquery(query), _) => {
                 let fields = self.bind_subquery_fields(query, self.expr_position(value))?;
                 fields.into_iter().map(|field| self.placeholder_for(field)).collect()

@@ -386,16 +386,6 @@ impl Binder<'_> {
     }
 
     fn bind_unary(&mut self, op: &UnaryOperator, operand: &ast::Expr, whole: &ast::Expr) -> Result<Expr> {
-        // In PostgreSQL a sign binds tighter than `^`, so `-2 ^ 2` is 4. `sqlparser` has the opposite precedence.
-        if matches!(operand, ast::Expr::BinaryOp { op: BinaryOperator::PGExp, .. }) {
-            let mut power = operand.clone();
-            let mut base = &mut power;
-            while let ast::Expr::BinaryOp { left, op: BinaryOperator::PGExp, .. } = base {
-                base = left;
-            }
-            *base = ast::Expr::UnaryOp { op: *op, expr: Box::new(base.clone()) };
-            return self.bind_expr(&power);
-        }
         if *op == UnaryOperator::Minus
             && let Some(number) = signed_number_literal(operand)
         {

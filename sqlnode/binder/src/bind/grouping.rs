@@ -181,6 +181,11 @@ impl Binder<'_> {
             let name = case_fold_ident(ident);
             let input = self.scopes.last().map(|scope| scope.find_column(&name)).transpose();
             if let (Ok(None | Some(None)), Some(item)) = (&input, items.iter().find(|item| item.name == name)) {
+                if items.iter().any(|other| {
+                    other.name == name && !other.expr.is_structurally_equal(&item.expr) && !std::ptr::eq(other, item)
+                }) {
+                    return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("GROUP BY \"{name}\" is ambiguous")));
+                }
                 return Ok(item.expr.clone());
             }
         }

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use rockpool_parser::name::case_fold_ident;
+use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_plan::{ColumnId, Expr, Intrinsic, Plan, Position, SubqueryKind};
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast;
@@ -60,10 +60,7 @@ impl Binder<'_> {
     }
 
     /// Replaces each star in a list with placeholders for its values.
-    pub(super) fn expand_stars<'e>(
-        &mut self,
-        items: impl IntoIterator<Item = &'e ast::Expr>,
-    ) -> Result<Vec<ast::Expr>> {
+    fn expand_stars<'e>(&mut self, items: impl IntoIterator<Item = &'e ast::Expr>) -> Result<Vec<ast::Expr>> {
         let mut expanded = Vec::new();
         for item in items {
             let Some(fields) = self.bind_star(item)? else {
@@ -76,17 +73,15 @@ impl Binder<'_> {
         Ok(expanded)
     }
 
-    /// Returns the fields of a row constructor, with its stars expanded.
-    pub(super) fn expand_row_constructor(&mut self, row: &ast::Expr) -> Result<Option<Vec<ast::Expr>>> {
-        let fields = match super::select::unnested(row) {
-            ast::Expr::Tuple(items) => Some(self.expand_stars(items)),
-            ast::Expr::Function(call) => {
-                let call = ast::Expr::Function(super::call::with_stars_as_rows(call).into_owned());
-                super::expr::row_items(&call).map(|items| self.expand_stars(items))
-            }
-            _ => None,
+    /// Expands the stars of a row constructor. Any other expression stays as it is.
+    pub(super) fn without_stars<'e>(&mut self, row: &'e ast::Expr) -> Result<Cow<'e, ast::Expr>> {
+        let row = match super::select::unnested(row) {
+            _ if !has_starred_field(row) => return Ok(Cow::Borrowed(row)),
+            ast::Expr::Function(call) => ast::Expr::Function(super::call::with_stars_as_rows(call).into_owned()),
+            tuple => tuple.clone(),
         };
-        fields.transpose()
+        let items = super::expr::row_items(&row).ok_or_else(|| self.unsupported_error("this form of ROW", &row))?;
+        Ok(Cow::Owned(ast::Expr::Tuple(self.expand_stars(items)?)))
     }
 
     pub(super) fn expand_values<'v>(&mut self, rows: &'v [ValuesRow]) -> Result<Cow<'v, [ValuesRow]>> {
@@ -178,6 +173,11 @@ impl Binder<'_> {
         Ok(match self.expand_record(&value)? {
             Some(fields) if fields.is_empty() && value.ty() != Type::Record => is_not_null(value),
             Some(fields) => Expr::And(fields.into_iter().map(|(_, field)| is_not_null(field)).collect()),
+            // Compared field by field, a row equals itself only if it has no NULL.
+            None if value.ty() == Type::Record && !value.is_volatile() => {
+                self.charge_expr_memory(&value)?;
+                Expr::IsTruth(Box::new(super::composite::compare_by_field("=", value.clone(), value)?), true)
+            }
             None => not(Expr::IsNull(Box::new(value))),
         })
     }
@@ -213,6 +213,21 @@ impl Binder<'_> {
             fields.push(field);
         }
         Ok(fields)
+    }
+}
+
+/// Returns true for a row constructor with an item such as `t.*`.
+pub(super) fn has_starred_field(row: &ast::Expr) -> bool {
+    let is_starred = |arg: &ast::FunctionArg| match arg {
+        ast::FunctionArg::Unnamed(ast::FunctionArgExpr::Expr(item)) => is_star(item),
+        other => matches!(other, ast::FunctionArg::Unnamed(ast::FunctionArgExpr::QualifiedWildcard(_))),
+    };
+    match super::select::unnested(row) {
+        ast::Expr::Tuple(items) => items.iter().any(is_star),
+        ast::Expr::Function(ast::Function { name, args: ast::FunctionArguments::List(list), .. }) => {
+            list.args.iter().any(is_starred) && name_parts(name).is_ok_and(|parts| parts == ["row"])
+        }
+        _ => false,
     }
 }
 

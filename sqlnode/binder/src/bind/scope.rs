@@ -35,7 +35,7 @@ pub(super) struct ScopeTable {
     pub(super) key: Vec<ColumnId>,
     /// The value of the system column `tableoid`, for a stored or system table.
     pub(super) oid: Option<u32>,
-    /// The id of the table or view that a statement names.
+    /// The OID of the row type, for a table, view or function that a statement names.
     pub(super) relation: Option<u32>,
     /// The system column `xmax`, in the RETURNING list of an INSERT.
     pub(super) xmax: Option<ColumnId>,

@@ -144,8 +144,12 @@ impl Binder<'_> {
             plan = Plan::Aggregate { input: Box::new(plan), groups, aggregates, sets };
             plan = plan.with_filter(having.map(Expr::into_conjuncts).unwrap_or_default());
         }
-        plan = join_set_functions(add_window_nodes(plan, windows), set_functions);
-        self.add_projection(select, plan, items, order_exprs, distinct_on)
+        plan = add_window_nodes(plan, windows);
+        if is_distinct_before_expansion(&order_exprs, &distinct_on, &set_functions) {
+            let order: Vec<SortKey> = order_exprs.iter().map(|(key, _)| key.clone()).collect();
+            plan = add_distinct_on(plan, &order, distinct_on.drain(..).map(|(key, _)| key).collect())?;
+        }
+        self.add_projection(select, join_set_functions(plan, set_functions), items, order_exprs, distinct_on)
     }
 
     /// Adds the projection for the select list and any extra ORDER BY columns, then applies DISTINCT.
@@ -194,21 +198,8 @@ impl Binder<'_> {
                 let keys = columns.iter().map(|column| Expr::column(column.id, column.ty.clone())).collect();
                 plan = Plan::Distinct { input: Box::new(plan), keys };
             }
-            Some(ast::Distinct::On(_)) => {
-                let is_first =
-                    |at: &usize| !distinct_on[..*at].iter().any(|it| it.is_structurally_equal(&distinct_on[*at]));
-                let mut leading = order.iter().take((0..distinct_on.len()).filter(is_first).count());
-                if !leading.all(|key| {
-                    distinct_on.iter().any(|expr| expr.uncollated().is_structurally_equal(key.expr.uncollated()))
-                }) {
-                    let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
-                    return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-                }
-                if !order.is_empty() {
-                    plan = Plan::Sort { input: Box::new(plan), keys: order.clone(), top: None };
-                }
-                plan = Plan::Distinct { input: Box::new(plan), keys: distinct_on };
-            }
+            Some(ast::Distinct::On(_)) if distinct_on.is_empty() => {}
+            Some(ast::Distinct::On(_)) => plan = add_distinct_on(plan, &order, distinct_on)?,
         }
         self.note_plan_collations(&plan);
         Ok(BoundSelect { plan, columns, order })
@@ -381,6 +372,34 @@ impl Binder<'_> {
             None => Ok((self.bind_defaulting_to_text(ast)?, None)),
         }
     }
+}
+
+fn add_distinct_on(mut plan: Plan, order: &[SortKey], distinct_on: Vec<Expr>) -> Result<Plan> {
+    let is_first = |at: &usize| !distinct_on[..*at].iter().any(|it| it.is_structurally_equal(&distinct_on[*at]));
+    let mut leading = order.iter().take((0..distinct_on.len()).filter(is_first).count());
+    if !leading.all(|key| distinct_on.iter().any(|expr| expr.uncollated().is_structurally_equal(key.expr.uncollated())))
+    {
+        let message = "SELECT DISTINCT ON expressions must match initial ORDER BY expressions";
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    }
+    if !order.is_empty() {
+        plan = Plan::Sort { input: Box::new(plan), keys: order.to_vec(), top: None };
+    }
+    Ok(Plan::Distinct { input: Box::new(plan), keys: distinct_on })
+}
+
+/// With ORDER BY, set-returning functions run after DISTINCT ON, unless a key needs them.
+fn is_distinct_before_expansion(
+    order: &[ListKey<SortKey>],
+    distinct_on: &[ListKey<Expr>],
+    calls: &[FunctionCall],
+) -> bool {
+    let mut keys = order.iter().map(|(key, _)| &key.expr).chain(distinct_on.iter().map(|(key, _)| key));
+    let reads_call = |key: &Expr| calls.iter().any(|call| key.referenced_columns().contains(&call.column));
+    !calls.is_empty()
+        && !order.is_empty()
+        && !distinct_on.is_empty()
+        && !keys.any(|key| key.is_volatile() || reads_call(key))
 }
 
 /// Splits set-returning calls into those that GROUP BY depends on, directly or through arguments, and the rest.

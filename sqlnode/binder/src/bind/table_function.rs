@@ -237,9 +237,10 @@ impl Binder<'_> {
     ) -> Result<(Plan, Scope)> {
         let scalar =
             columns.iter().all(|column| column.ty.fields().is_none() && !self.record_fields.contains_key(&column.id));
+        let relation = columns.first().filter(|column| column.ty.fields().is_some()).map(|column| column.ty.oid());
         let (plan, columns) =
             if scalar { (plan, columns) } else { self.expand_composite_outputs(name, plan, &columns)? };
-        let entry = ScopeTable { name: Some(name.to_string()), columns, scalar, ..ScopeTable::default() };
+        let entry = ScopeTable { name: Some(name.to_string()), columns, scalar, relation, ..ScopeTable::default() };
         Ok((plan, Scope { tables: vec![self.apply_alias(entry, alias)?] }))
     }
 

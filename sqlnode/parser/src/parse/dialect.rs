@@ -65,6 +65,10 @@ impl Dialect for RockpoolDialect {
             Token::Tilde | Token::TildeAsterisk | Token::ExclamationMarkTilde | Token::ExclamationMarkTildeAsterisk => {
                 Some(Ok(self.prec_value(Precedence::PgOther) - 1))
             }
+            _ if parser.peek_keyword(Keyword::MATCH) => Some(Ok(self.prec_unknown())),
+            _ if parser.peek_keyword(Keyword::OPERATOR) && parser.peek_nth_token_ref(1).token != Token::LParen => {
+                Some(Ok(self.prec_unknown()))
+            }
             _ => POSTGRESQL.get_next_precedence(parser),
         }
     }
@@ -111,9 +115,9 @@ impl Dialect for RockpoolDialect {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
-        if let Some(op) = prefix_operator(&parser.peek_token_ref().token) {
+        if let Some((op, precedence)) = prefix_operator(&parser.peek_token_ref().token) {
             parser.advance_token();
-            let operand = parser.parse_subexpr(self.prec_value(Precedence::PgOther));
+            let operand = parser.parse_subexpr(self.prec_value(precedence));
             return Some(operand.map(|operand| Expr::UnaryOp { op, expr: Box::new(operand) }));
         }
         if starts_unusual_subquery(parser, 0) {
@@ -220,15 +224,17 @@ impl Dialect for RockpoolDialect {
     }
 }
 
-/// Returns the prefix operators that bind less tightly than `+`, unlike in `sqlparser`.
-fn prefix_operator(token: &Token) -> Option<ast::UnaryOperator> {
-    match token {
-        Token::Tilde => Some(ast::UnaryOperator::BitwiseNot),
-        Token::AtSign => Some(ast::UnaryOperator::PGAbs),
-        Token::PGSquareRoot => Some(ast::UnaryOperator::PGSquareRoot),
-        Token::PGCubeRoot => Some(ast::UnaryOperator::PGCubeRoot),
-        _ => None,
-    }
+/// Returns a prefix operator with its precedence in PostgreSQL, where `-2 ^ 2` is 4 and `@ -3 + 1` is 2.
+fn prefix_operator(token: &Token) -> Option<(ast::UnaryOperator, Precedence)> {
+    Some(match token {
+        Token::Minus => (ast::UnaryOperator::Minus, Precedence::Caret),
+        Token::Plus => (ast::UnaryOperator::Plus, Precedence::Caret),
+        Token::Tilde => (ast::UnaryOperator::BitwiseNot, Precedence::PgOther),
+        Token::AtSign => (ast::UnaryOperator::PGAbs, Precedence::PgOther),
+        Token::PGSquareRoot => (ast::UnaryOperator::PGSquareRoot, Precedence::PgOther),
+        Token::PGCubeRoot => (ast::UnaryOperator::PGCubeRoot, Precedence::PgOther),
+        _ => return None,
+    })
 }
 
 /// Detects `(VALUES (1))` and `((SELECT 1) UNION SELECT 2)`, which `sqlparser` takes for nested expressions.

@@ -1,4 +1,4 @@
-//! Postpones calls of volatile routines, so that they run only for the rows that need them.
+//! Postpones calls of volatile routines and sequence functions, so that they run only for the rows that need them.
 
 use rockpool_plan::{ColumnId, Expr, Plan, SortKey};
 
@@ -14,7 +14,8 @@ pub(in crate::bind) fn add_where_filters(plan: Plan, condition: Expr) -> Plan {
 pub(in crate::bind) fn postpone_volatile_calls(plan: &mut Plan, order: &[SortKey]) -> Option<Vec<(ColumnId, Expr)>> {
     let (Plan::Project { input, columns }, [_, ..]) = (plan, order) else { return None };
     let is_late = |(id, expr): &(ColumnId, Expr)| {
-        expr.calls_volatile_routine() && !order.iter().any(|key| key.expr.referenced_columns().contains(id))
+        (expr.calls_volatile_routine() || expr.any_subexpr(&|part| matches!(part, Expr::Sequence { .. })))
+            && !order.iter().any(|key| key.expr.referenced_columns().contains(id))
     };
     let mut late: Vec<_> = columns.extract_if(.., |column| is_late(column)).collect();
     if late.is_empty() {

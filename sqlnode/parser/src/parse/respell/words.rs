@@ -3,7 +3,7 @@
 use sqlparser::keywords::Keyword as K;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
-use super::{Respeller, bracketed_length, is_token, keyword};
+use super::{Respeller, bracketed_length, is_token, keyword, marker};
 
 impl Respeller {
     pub(super) fn replace_word(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
@@ -12,7 +12,17 @@ impl Respeller {
         let is_name = match word.keyword {
             K::NATIONAL if matches!(keyword(rest.get(1)), K::CHAR | K::CHARACTER) => return Some(1),
             K::NCHAR => return self.replace_nchar(rest),
-            K::TRIM if is_call => return self.remove_trim_from(rest),
+            K::CEIL | K::EXTRACT | K::FLOOR | K::OVERLAY | K::POSITION | K::SUBSTR | K::SUBSTRING
+                if is_token(self.out.last(), &Token::Period) =>
+            {
+                true
+            }
+            K::INTERVAL => {
+                matches!(rest.get(1)?.token, Token::Plus | Token::Minus)
+                    && !matches!(rest.get(2)?.token, Token::SingleQuotedString(_))
+                    && !self.out.last().is_some_and(|it| matches!(it.token, Token::DoubleColon | Token::Period))
+            }
+            K::TRIM if is_call => return self.replace_trim_from(rest),
             K::OVERLAY if is_call => {
                 !rest[1..=bracketed_length(&rest[1..])?].iter().any(|it| keyword(Some(it)) == K::PLACING)
             }
@@ -56,9 +66,15 @@ impl Respeller {
         Some(1)
     }
 
-    /// Removes the FROM of `trim([BOTH] FROM text)`.
-    fn remove_trim_from(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
-        let from = 2 + usize::from(matches!(keyword(rest.get(2)), K::BOTH | K::LEADING | K::TRAILING));
-        (keyword(rest.get(from)) == K::FROM).then(|| 1 + rest[..from].iter().map(|it| self.copy(it)).sum::<usize>())
+    /// Turns `trim([side] FROM text [, characters])` into a plain call.
+    fn replace_trim_from(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let (function, from) = match keyword(rest.get(2)) {
+            K::LEADING => ("ltrim", 3),
+            K::TRAILING => ("rtrim", 3),
+            K::BOTH => ("btrim", 3),
+            _ => ("btrim", 2),
+        };
+        (keyword(rest.get(from)) == K::FROM).then(|| self.emit(rest[0].span, [marker(function)]))?;
+        Some(from + self.copy(&rest[1]))
     }
 }
