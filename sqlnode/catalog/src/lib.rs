@@ -7,5 +7,6 @@ mod aliases;
 mod catalog;
 pub mod sequences;
 pub mod session;
+pub mod two_phase;
 
 pub use catalog::*;

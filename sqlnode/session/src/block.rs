@@ -22,6 +22,7 @@ mod isolation;
 mod roles;
 mod system_time;
 
+use rockpool_sql::two_phase::TwoPhaseAction;
 use rockpool_sql::{
     CopyStatement, Discard, FetchCursor, MemoryReservation, RoleStatement, Savepoint, SessionInfo, SetValue, SqlError,
     SqlState, StatementKind,
@@ -30,7 +31,7 @@ use rockpool_types::{CatalogLookup, IntervalStyle, TextContext, UNIX_OFFSET_MICR
 
 use crate::cursors::{Cursors, TransactionOutcome};
 use crate::past_time::PastTime;
-use crate::settings::{SESSION_AUTHORIZATION, Settings, format_bool, parse_bool};
+use crate::settings::{SESSION_AUTHORIZATION, Settings, format_bool, parse_bool, setting_value_of_text};
 
 /// The session's transaction status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub(crate) enum Step {
     Declare,
     /// Copy rows between a table and the client, inside the transaction.
     Copy(Box<CopyStatement>),
-    /// Change roles, in a transaction of its own.
+    /// Change roles.
     Role(Box<RoleStatement>),
     /// Nothing is left to do. Reply with this command tag.
     Done(&'static str),
@@ -68,6 +69,8 @@ pub(crate) enum Step {
     Fetch(FetchCursor),
     /// Commit the store's transaction, then call [`TransactionBlock::end_transaction`].
     Commit,
+    /// Like `Commit`, but prepare the transaction under this identifier, or finish the one that has it.
+    TwoPhase(TwoPhaseAction, String),
     /// Roll back the store's transaction, then call [`TransactionBlock::end_transaction`].
     Rollback {
         /// The command tag to reply with.
@@ -125,6 +128,7 @@ struct NamedSavepoint {
     settings: Settings,
     /// The number of cursors declared before this savepoint.
     cursors: u64,
+    read_only: bool,
     _memory: MemoryReservation,
 }
 
@@ -150,6 +154,8 @@ pub(crate) struct TransactionBlock {
     modes_fixed: bool,
     /// True after `AND CHAIN`: a new transaction opens as soon as this one ends.
     chain: bool,
+    /// True during a query of several statements, whose implicit transaction counts as a block for locks, cursors and `SET LOCAL`.
+    pub(crate) in_script: bool,
     notices: Vec<Notice>,
     info: SessionInfo,
     logged_in_as_superuser: bool,
@@ -180,6 +186,7 @@ impl TransactionBlock {
             past_time: None,
             modes_fixed: false,
             chain: false,
+            in_script: false,
             notices: Vec::new(),
             info: SessionInfo::new(user, database),
             logged_in_as_superuser: superuser,
@@ -258,7 +265,7 @@ impl TransactionBlock {
                 self.info.discard_temporary_tables();
                 Ok(Step::Done("DISCARD TEMP"))
             }
-            Kind::Declare(cursor) if !cursor.hold && !self.in_block() => {
+            Kind::Declare(cursor) if !cursor.hold && !self.in_block() && !self.in_script => {
                 Err(no_transaction_block_error("DECLARE CURSOR"))
             }
             Kind::Declare(cursor) => {
@@ -267,7 +274,7 @@ impl TransactionBlock {
             }
             Kind::Fetch(fetch) => Ok(Step::Fetch(fetch.clone())),
             Kind::Close(name) => self.cursors.close(name.as_deref()).map(Step::Done),
-            Kind::Lock if !self.in_block() => Err(no_transaction_block_error("LOCK TABLE")),
+            Kind::Lock if !self.in_block() && !self.in_script => Err(no_transaction_block_error("LOCK TABLE")),
             Kind::Dml | Kind::Ddl | Kind::Role(_) if self.read_only => {
                 Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write in a read-only transaction"))
             }
@@ -300,7 +307,8 @@ impl TransactionBlock {
     /// In an aborted transaction block, rejects all statements except COMMIT, ROLLBACK and ROLLBACK TO.
     pub(crate) fn reject_if_aborted(&self, kind: &StatementKind) -> Result<(), SqlError> {
         use StatementKind as Kind;
-        let ends = matches!(kind, Kind::Commit { .. } | Kind::Rollback { .. } | Kind::RollbackTo(_));
+        let ends = matches!(kind, Kind::Commit { .. } | Kind::Rollback { .. } | Kind::RollbackTo(_))
+            || TwoPhaseAction::of(kind) == Some(TwoPhaseAction::Prepare);
         match self.phase {
             TransactionStatus::Failed if !ends => Err(SqlError::new(
                 SqlState::IN_FAILED_SQL_TRANSACTION,
@@ -332,8 +340,10 @@ impl TransactionBlock {
     }
 
     fn set_read_only(&mut self, read_only: bool) {
-        self.read_only = read_only;
         self.info.read_only = read_only;
+        if std::mem::replace(&mut self.read_only, read_only) != read_only {
+            self.publish_modes();
+        }
     }
 
     fn reset_sequences(&mut self) -> Result<(), SqlError> {
@@ -434,6 +444,7 @@ impl TransactionBlock {
             return Err(no_transaction_block_error("ROLLBACK TO SAVEPOINT"));
         }
         let index = self.find_savepoint(name)?;
+        self.set_read_only(self.savepoints[index].read_only || self.past_time.is_some());
         self.savepoints.truncate(index + 1);
         let mark = &self.savepoints[index];
         let (writes, settings) = (mark.writes, mark.settings.clone());
@@ -448,6 +459,7 @@ impl TransactionBlock {
             return Err(no_transaction_block_error("RELEASE SAVEPOINT"));
         }
         let index = self.find_savepoint(name)?;
+        self.set_read_only(self.savepoints[index].read_only || self.past_time.is_some());
         self.savepoints.truncate(index);
         Ok(Step::Release(name.to_owned()))
     }
@@ -456,7 +468,14 @@ impl TransactionBlock {
     pub(crate) fn record_savepoint(&mut self, name: String, writes: Savepoint) -> Result<(), SqlError> {
         let memory = self.info.limits.memory.hold(SAVEPOINT_MEMORY_BYTES + name.len())?;
         let (settings, cursors) = (self.settings.clone(), self.cursors.declared_count());
-        self.savepoints.push(NamedSavepoint { name, writes, settings, cursors, _memory: memory });
+        self.savepoints.push(NamedSavepoint {
+            name,
+            writes,
+            settings,
+            cursors,
+            read_only: self.read_only,
+            _memory: memory,
+        });
         Ok(())
     }
 
@@ -478,9 +497,10 @@ impl TransactionBlock {
             self.set_isolation(value)?;
             return self.set_transaction(None, None, false);
         }
-        // A local role also holds in an implicit transaction, whose later statements must not run with more privileges.
-        let holds_implicitly = self.phase == TransactionStatus::Implicit && self.switches_role(name, value);
-        if local && self.phase != TransactionStatus::Open && !holds_implicitly {
+        if local && self.in_script {
+            self.enter_transaction();
+        }
+        if local && self.phase == TransactionStatus::Idle {
             self.notices
                 .push(warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks"));
             return Ok(Step::Done("SET"));
@@ -535,7 +555,7 @@ impl TransactionBlock {
             std::mem::take(&mut state.changed_settings)
         };
         for (name, value, local) in changed {
-            self.set_setting(&name, &SetValue::Values(vec![value]), local)?;
+            self.set_setting(&name, &setting_value_of_text(&name, value), local)?;
         }
         Ok(())
     }
@@ -577,7 +597,7 @@ impl TransactionBlock {
         self.settings_version += 1;
         self.settings = settings;
         self.info.settings = self.settings.exported();
-        self.publish_isolation_setting();
+        self.publish_modes();
         self.info.search_path = self.settings.search_path(&self.info.user);
         if self.phase == TransactionStatus::Idle {
             self.apply_default_modes();

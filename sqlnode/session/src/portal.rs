@@ -58,6 +58,8 @@ pub struct PreparedStatement {
     pub(crate) statement: Option<Arc<Statement>>,
     /// The plan, for statements that read or write data.
     pub(crate) prepared: Option<Arc<Prepared>>,
+    /// Keeps a named statement in `pg_prepared_statements`.
+    pub(crate) _listed: Option<Arc<rockpool_types::StatementInfo>>,
     /// The statement's memory reservation, released on drop.
     pub(crate) _memory: MemoryReservation,
 }

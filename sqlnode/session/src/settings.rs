@@ -124,7 +124,7 @@ const KNOWN_SETTINGS: &[SettingDefinition] = &[
     unreported_setting("max_connections", "100", SettingType::Fixed),
     unreported_setting("max_identifier_length", "63", SettingType::Fixed),
     unreported_setting("max_index_keys", "32", SettingType::Fixed),
-    unreported_setting("max_prepared_transactions", "0", SettingType::Fixed),
+    unreported_setting("max_prepared_transactions", "100", SettingType::Fixed),
     unreported_setting("password_encryption", "scram-sha-256", SettingType::OneOf(&["scram-sha-256"])),
     unreported_setting("quote_all_identifiers", "off", SettingType::OneOf(&["off"])),
     unreported_setting("role", "none", SettingType::Text),
@@ -193,6 +193,12 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     }
 }
 
+/// Converts a value that comes as one text, in which `search_path` is a list.
+pub(crate) fn setting_value_of_text(name: &str, text: String) -> SetValue {
+    let schemas = text.split(',').map(|part| part.trim().trim_matches('"').to_owned());
+    SetValue::Values(if name.eq_ignore_ascii_case("search_path") { schemas.collect() } else { vec![text] })
+}
+
 /// Formats a Boolean setting as `on` or `off`.
 pub(crate) fn format_bool(on: bool) -> String {
     if on { "on" } else { "off" }.to_owned()
@@ -253,10 +259,7 @@ impl Settings {
     pub fn with_initial(values: impl IntoIterator<Item = (String, String)>) -> Result<Settings, SqlError> {
         let mut settings = Settings::default();
         for (name, value) in values {
-            let schemas = value.split(',').map(|part| part.trim().trim_matches('"').to_owned());
-            let is_path = name.eq_ignore_ascii_case("search_path");
-            let values = if is_path { schemas.collect() } else { vec![value] };
-            settings.set(&name, &SetValue::Values(values), false)?;
+            settings.set(&name, &setting_value_of_text(&name, value), false)?;
         }
         settings.initial = std::mem::take(&mut settings.session);
         Ok(settings)
@@ -312,6 +315,9 @@ impl Settings {
                 Arc::make_mut(&mut self.local).remove(&name);
                 if !local {
                     Arc::make_mut(&mut self.session).remove(&name);
+                } else if self.session.contains_key(&name) {
+                    let default = self.initial.get(&name).map(String::as_str).or(known.map(|known| known.default));
+                    Arc::make_mut(&mut self.local).insert(name, default.unwrap_or_default().to_owned());
                 }
                 return Ok(());
             }

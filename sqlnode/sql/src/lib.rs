@@ -44,6 +44,7 @@
 mod aliases;
 mod authorize;
 mod compat;
+mod copy_end;
 mod databases;
 mod ddl;
 mod jobs;
@@ -51,9 +52,11 @@ mod prepare;
 mod role_change;
 mod routines;
 mod stored_table;
+pub mod two_phase;
 
 pub use aliases::*;
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
+pub use copy_end::check_copied_references;
 pub use databases::DatabaseInfo;
 pub use jobs::{AutoAnalysis, WriteCounts};
 pub use jobs::{
@@ -67,11 +70,11 @@ pub use prepare::{
 };
 pub use prepare::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
 pub use rockpool_catalog::sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
-pub use rockpool_catalog::session::CopyStep;
 pub use rockpool_catalog::session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,
     clear_deferred, count_session_output, has_deferred, truncate_session_output,
 };
+pub use rockpool_catalog::session::{CopyStep, RoleExecutor};
 pub use rockpool_catalog::{
     FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_database_dropped, is_row_key, is_table_busy,
     table_key_range, table_lock_mode, table_of_key,

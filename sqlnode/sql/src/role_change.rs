@@ -9,6 +9,7 @@ use rockpool_catalog::access::membership::{
 };
 use rockpool_catalog::access::{Authority, Securable, denied_error};
 use rockpool_catalog::session::{SessionInfo, send_notice};
+use rockpool_catalog::two_phase::{LIST_KEY, PreparedList};
 use rockpool_catalog::{
     AccessControl, Catalog, CatalogWriter, DEFAULT_OWNER, Membership, ObjectClass, REVOCATION_KEY,
     depend_on_whole_catalog, is_temporary_schema,
@@ -52,6 +53,35 @@ impl RoleChange {
         Ok(RoleChange { after, before: catalog, may_revoke: role.action != RoleAction::Create })
     }
 
+    /// Returns the new name in `ALTER ROLE ... RENAME TO`.
+    pub fn new_name(statement: &Statement) -> Option<String> {
+        let SyntaxTree::Sql(ast) = statement.tree() else { return None };
+        new_name(ast)
+    }
+
+    /// Returns the clauses of a role statement that its [`RoleStatement`] lacks, as SQL.
+    pub fn clauses(statement: &Statement) -> Vec<String> {
+        let SyntaxTree::Sql(ast) = statement.tree() else { return Vec::new() };
+        let Attributes { inherit, create_role, create_db, bypass_rls } = Attributes::of(ast);
+        let flags =
+            [(inherit, "INHERIT"), (create_role, "CREATEROLE"), (create_db, "CREATEDB"), (bypass_rls, "BYPASSRLS")];
+        let mut clauses: Vec<_> =
+            flags.into_iter().filter_map(|(on, name)| Some(format!("{}{name}", if on? { "" } else { "NO" }))).collect();
+        if let Ast::CreateRole(it) = ast {
+            for (clause, roles) in [
+                ("IN ROLE", &it.in_role),
+                ("IN ROLE", &it.in_group),
+                ("ROLE", &it.role),
+                ("ROLE", &it.user),
+                ("ADMIN", &it.admin),
+            ] {
+                clauses.extend(roles.iter().map(|role| format!("{clause} {}", case_fold_ident(role))));
+            }
+        }
+        clauses.extend(new_name(ast).map(|name| format!("RENAME TO {name}")));
+        clauses
+    }
+
     /// Writes the statement's changes to the catalog, if it has any.
     pub fn apply(self, store: &mut dyn Store, session: &SessionInfo, caches: &Caches) -> Result<()> {
         let catalog = caches.get_or_load_catalog(store)?;
@@ -64,6 +94,15 @@ impl RoleChange {
         let nonce = Runtime::new(&catalog, session, &[]).random_nonce();
         CatalogWriter::new(store, &catalog).write_new_version(catalog.version, nonce)
     }
+}
+
+fn new_name(ast: &Ast) -> Option<String> {
+    let Ast::AlterRole { operation: ast::AlterRoleOperation::RenameRole { role_name }, .. } = ast else { return None };
+    Some(case_fold_ident(role_name))
+}
+
+fn duplicate_role_error(name: &str) -> SqlError {
+    SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists"))
 }
 
 /// The options that the catalog stores.
@@ -118,9 +157,7 @@ impl Planner<'_> {
         match (self.ast, role_exists(name, self.store, self.catalog)?) {
             (Ast::CreateRole(create), false) => self.create(name, create)?,
             (Ast::CreateRole(_), true) | (_, false) if self.role.tolerant => return Ok(()),
-            (Ast::CreateRole(_), true) => {
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
-            }
+            (Ast::CreateRole(_), true) => return Err(duplicate_role_error(name)),
             (_, false) => return Err(undefined_role_error(name)),
             _ if self.role.action == RoleAction::Drop => self.remove(name)?,
             _ if self.attributes == Attributes::default() => {}
@@ -129,6 +166,40 @@ impl Planner<'_> {
         if let Some(is_superuser) = self.role.superuser {
             self.access.superusers.remove(name);
             self.access.superusers.extend(is_superuser.then(|| name.to_owned()));
+        }
+        new_name(self.ast).map_or(Ok(()), |new| self.rename(name, &new))
+    }
+
+    fn is_in_use(&self, name: &str) -> bool {
+        let is_own = self.session.roles().is_some_and(|roles| roles.login == name || roles.session == name);
+        is_own || name == DEFAULT_OWNER || name == self.session.user
+    }
+
+    /// Objects and grants refer to a role by its name, so only one without them can be renamed.
+    fn rename(&mut self, old: &str, new: &str) -> Result<()> {
+        if self.is_in_use(old) {
+            return Err(SqlError::unsupported("renaming root or the session's own role"));
+        }
+        if role_exists(new, self.store, self.catalog)? {
+            return Err(duplicate_role_error(new));
+        }
+        let dependents = self.dependents_in_all_databases(old)?;
+        if !dependents.is_empty() {
+            return Err(SqlError::unsupported("renaming a role that has objects or privileges")
+                .with_detail(dependents.join("\n")));
+        }
+        let AccessControl { roles, superusers, .. } = &mut self.access;
+        if let Some(entry) = roles.remove(old) {
+            roles.insert(new.to_owned(), entry);
+        }
+        if superusers.remove(old) {
+            superusers.insert(new.to_owned());
+        }
+        for groups in roles.values_mut().map(|entry| &mut entry.member_of) {
+            if let Some(membership) = groups.remove(old) {
+                groups.insert(new.to_owned(), membership);
+            }
+            groups.values_mut().filter(|it| it.grantor == old).for_each(|it| new.clone_into(&mut it.grantor));
         }
         Ok(())
     }
@@ -174,6 +245,9 @@ impl Planner<'_> {
             groups.chain(members).chain(create.admin.iter().map(|admin| (admin, false, true))).collect();
         let session = self.session;
         let warn = |error: SqlError| send_notice(session, SqlState::WARNING, format!("{}, skipping", error.message));
+        if create.valid_until.as_ref().is_some_and(|time| time.to_string() != "'infinity'") {
+            warn(SqlError::unsupported("a password that expires"));
+        }
         if let Err(error) = session.require_version(7, "this role option") {
             if self.attributes != Attributes::default() || !related.is_empty() {
                 warn(error);
@@ -196,12 +270,16 @@ impl Planner<'_> {
     }
 
     fn dependents_in_all_databases(&self, role: &str) -> Result<Vec<String>> {
-        let mut found = dependents(self.catalog, role);
+        let mut found = dependents(self.catalog, role, self.role.action);
+        // A later role of the same name must not be able to finish these.
+        self.store.note(LIST_KEY)?;
+        let prepared = PreparedList::read(self.store)?.transactions.into_iter().filter(|it| it.owner == role);
+        found.extend(prepared.map(|it| format!("owner of prepared transaction {}", it.gid)));
         for database in self.catalog.databases.by_id.values().filter(|database| !database.id.is_main()) {
             let store = DatabaseStore::read_only(self.store, database.id);
             depend_on_whole_catalog(&store)?;
             // As in PostgreSQL, the objects stay unnamed: the user may have no right to connect there.
-            if !dependents(&Catalog::read(&store)?, role).is_empty() {
+            if !dependents(&Catalog::read(&store)?, role, self.role.action).is_empty() {
                 found.push(format!("objects in database {}", database.name));
             }
         }
@@ -209,8 +287,7 @@ impl Planner<'_> {
     }
 
     fn remove(&mut self, name: &str) -> Result<()> {
-        let is_own = self.session.roles().is_some_and(|roles| roles.login == name || roles.session == name);
-        if is_own || name == DEFAULT_OWNER || name == self.session.user {
+        if self.is_in_use(name) {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, format!("role \"{name}\" cannot be dropped")));
         }
         let dependents = self.dependents_in_all_databases(name)?;
@@ -229,9 +306,9 @@ impl Planner<'_> {
     }
 }
 
-/// Describes what keeps a role from being dropped. A role with open access may leave open objects behind.
-fn dependents(catalog: &Catalog, role: &str) -> Vec<String> {
-    let (access, is_open) = (&catalog.access, has_open_access(&catalog.access, role));
+/// Describes what keeps a role from being dropped or renamed. A dropped role with open access may leave open objects behind.
+fn dependents(catalog: &Catalog, role: &str, action: RoleAction) -> Vec<String> {
+    let (access, is_open) = (&catalog.access, action == RoleAction::Drop && has_open_access(&catalog.access, role));
     let databases = catalog.databases.by_id.values().filter(|_| catalog.database.id.is_main());
     let of_objects = Securable::all(catalog).chain(databases.map(Securable::database)).filter_map(|object| {
         let entry = access.objects.get(&object.id);

@@ -5,6 +5,7 @@ mod locks;
 
 use rockpool_runtime::{Engine, EngineError, ErrorClass, LockOwner, Refusal, RetryReason, Timestamp, TransactionError};
 use rockpool_session::PastTime;
+use rockpool_sql::two_phase::is_two_phase_key;
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 use rockpool_sqlstore::{CommitStep, EngineStore, store_error};
 use rockpool_types::{DatabaseId, LockReason, RowLockStatus, RowLockStrength, Scratch, ValueScan};
@@ -25,10 +26,12 @@ impl Transaction {
         database: DatabaseId,
         begun: Result<rockpool_runtime::Transaction, EngineError>,
     ) -> Result<Transaction, DbError> {
-        begun
-            .map(|inner| Transaction { store: EngineStore::in_database(inner, database), owner: None, past: None })
-            .map_err(begin_error)
-    }
+begun.map(|inner| Transaction::from_store(EngineStore::in_database(inner, database))).map_err(begin_error)
+}
+
+pub(crate) fn from_store(store: EngineStore) -> Transaction {
+Transaction { store, owner: None, past: None }
+}
 
     /// Returns the timestamp up to which this transaction sees commits.
     pub(crate) fn read_timestamp(&self) -> Timestamp {
@@ -71,6 +74,7 @@ impl Transaction {
             CommitStep::Nothing => Ok(None),
             CommitStep::ReleaseLocks => Box::pin(self.request_locks_from_leader(engine)).await.map(|_| None),
             CommitStep::Write => {
+self.store.check_reservations()?;
                 let releases_locks = self.store.holds_locks();
                 let committed = engine.commit(self.store.into_transaction()).await.map_err(database_error)?;
                 self.owner.filter(|_| releases_locks).into_iter().for_each(LockOwner::committed);
@@ -96,9 +100,18 @@ fn begin_error(error: EngineError) -> DbError {
     }
 }
 
+/// Explains a conflict on a stored key. The engine does not say whether that was written or is locked.
+fn conflict_cause(key: &[u8]) -> String {
+    if is_two_phase_key(key) {
+        return "another transaction was prepared or finished meanwhile".to_owned();
+    }
+    format!("another transaction changed what this one used, or has locked it or its table, at key \"{}\"", key.escape_ascii())
+}
+
 fn database_error(error: EngineError) -> DbError {
     let text = error.to_string();
     match (error.class(), &error) {
+        (_, EngineError::Conflict { key }) => DbError::Conflict(conflict_cause(key)),
         (_, EngineError::Disk { full, .. }) => DbError::Disk { full: *full, why: text },
         (_, EngineError::ShuttingDown) => DbError::Stopping,
         (_, EngineError::Retry(RetryReason::TooOld)) => DbError::Conflict(text),

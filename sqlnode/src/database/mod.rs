@@ -41,12 +41,13 @@ pub use rockpool_metadata::database::{
     DbError, Environment, Refusal, RefusalKind, Row, SystemEnvironment, Tx, count, time, uuid,
 };
 use rockpool_runtime::{ClusterVersion, Engine, Timestamp};
-use rockpool_sql::{Caches, SqlError, SqlState};
+use rockpool_sql::{Caches, SqlError, SqlState, Store};
 use rockpool_types::DatabaseId;
 
 use crate::traces::Span;
 pub use engine::Transaction;
-use executor::{EngineExecutor, PlanCache};
+pub(crate) use executor::EngineExecutor;
+use executor::PlanCache;
 pub(crate) use external::{ConnectError, ExternalStore, StorePassword};
 pub use external::{Durability, StoreConfig, StoreUrl};
 pub(crate) use sqlstate::sql_error;
@@ -249,7 +250,7 @@ impl Database {
     }
 
     /// Returns an executor for an already open transaction.
-    pub(crate) fn executor<'a>(&'a self, transaction: &'a mut Transaction) -> EngineExecutor<'a> {
+    pub(crate) fn executor<'a>(&'a self, transaction: &'a mut dyn Store) -> EngineExecutor<'a> {
         let environment = &self.shared.environment;
         let session = executor::service_session(environment.now_us(), environment.random());
         self.tell_cluster_version(&session);

@@ -1,12 +1,13 @@
-//! Writes a session's role and schema changes to the audit log. A schema change is recorded when its outcome is known,
+//! Writes a session's role and schema changes to the audit log. A change is recorded when its outcome is known,
 //! which is at the end of its transaction.
 
 use std::net::SocketAddr;
 
 use rockpool_session::{Output, Reply, SqlSession, TransactionStatus};
-use rockpool_sql::{RoleAction, RoleSetting, RoleStatement, SqlError, SqlState, StatementKind};
+use rockpool_sql::{SqlError, SqlState, StatementKind};
 
 use crate::audit::{AuditLog, Category, Outcome, Record};
+use crate::roles::{describe, split_description};
 
 /// Maximum schema changes that wait for their transaction's end. Further ones are recorded with an unknown outcome.
 const UNCOMMITTED_MAX: usize = 1_000;
@@ -16,7 +17,7 @@ pub(super) struct AuditTrail {
     role: String,
     superuser: bool,
     from: SocketAddr,
-    /// The text of the running schema change, without its literals.
+    /// The text of the running schema change, without its literals, or the description of the running role statement.
     running: Option<String>,
     uncommitted: Vec<String>,
     /// The savepoints, each with the number of uncommitted changes before it.
@@ -56,8 +57,11 @@ impl AuditTrail {
         match output {
             Output::Start { .. } => {
                 let statement = session.current_statement().map(|current| current.statement);
-                let change = statement.filter(|statement| matches!(statement.kind(), StatementKind::Ddl));
-                self.running = change.map(|statement| statement.normalized_text());
+self.running = statement.and_then(|statement| match statement.kind() {
+StatementKind::Ddl => Some(statement.normalized_text()),
+StatementKind::Role(role) => Some(describe(statement, role)),
+_ => None,
+});
             }
             Output::Finished { statement, .. } => {
                 for change in
@@ -97,20 +101,10 @@ impl AuditTrail {
         }
     }
 
-    pub(super) fn record_role_statement<T>(&mut self, statement: &RoleStatement, result: &Result<T, SqlError>) {
-        let action = match statement.action {
-            RoleAction::Create => "role.create",
-            RoleAction::Alter => "role.alter",
-            RoleAction::Drop => "role.drop",
-        };
-        let mut details = role_options(statement);
-        details.extend(result.as_ref().err().map(|error| format!("SQLSTATE {}", error.state)));
-        let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Ok);
-        let category = if self.superuser { Category::Admin } else { Category::User };
-        let record = Record::new(category, &self.role, self.from, action, statement.names.join(", "));
-        self.log.begin(record).finish(outcome, details.join(", "));
-        self.unstored |= outcome == Outcome::Ok;
-    }
+    /// Records that the running statement has committed in a transaction of its own.
+pub(super) fn record_own_commit(&mut self) {
+if let Some(change) = self.running.take() { self.record(&change, Outcome::Ok, ""); }
+}
 
     /// Waits until the records of successful changes are stored, so that a client is told of a change only afterwards.
     pub(super) async fn wait_until_stored(&mut self) {
@@ -136,8 +130,13 @@ impl AuditTrail {
     }
 
     fn record(&mut self, change: &str, outcome: Outcome, detail: &str) {
-        let category = if self.superuser { Category::Schema } else { Category::User };
-        self.log.begin(Record::new(category, &self.role, self.from, "schema.change", change)).finish(outcome, detail);
+let (category, (action, target, options)) = match split_description(change) {
+Some(parts) => (Category::Admin, parts),
+None => (Category::Schema, ("schema.change", change, "")),
+};
+let category = if self.superuser { category } else { Category::User };
+let details: Vec<_> = [options, detail].into_iter().filter(|text| !text.is_empty()).collect();
+self.log.begin(Record::new(category, &self.role, self.from, action, target)).finish(outcome, details.join(", "));
         self.unstored |= outcome == Outcome::Ok;
     }
 }
@@ -149,20 +148,4 @@ impl Drop for AuditTrail {
             self.record(&change, Outcome::Failed, "the session ended");
         }
     }
-}
-
-/// Names the options of a role statement, without its password or the value of its setting.
-fn role_options(statement: &RoleStatement) -> Vec<String> {
-    let flag = |on: Option<bool>, name: &str| on.map(|on| format!("{}{name}", if on { "" } else { "NO" }));
-    let options = [
-        flag(statement.login, "LOGIN"),
-        flag(statement.superuser, "SUPERUSER"),
-        statement.password.as_ref().map(|given| if given.is_some() { "PASSWORD" } else { "PASSWORD NULL" }.to_owned()),
-        statement.connection_limit.map(|limit| format!("CONNECTION LIMIT {limit}")),
-        statement.setting.as_ref().map(|setting| match setting {
-            RoleSetting::Set(name, _) => format!("SET {name}"),
-            RoleSetting::Reset(name) => format!("RESET {}", name.as_deref().unwrap_or("ALL")),
-        }),
-    ];
-    options.into_iter().flatten().collect()
 }

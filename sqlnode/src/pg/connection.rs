@@ -15,7 +15,7 @@ use rockpool_session::{
     Action, Event, FetchedRows, Format, Input, Now, Output, Reply, Settings, SqlSession, StatementResult,
     TransactionStatus,
 };
-use rockpool_sql::{CommandTag, MemoryReservation, RoleStatement, SqlError, SqlState};
+use rockpool_sql::{CommandTag, MemoryReservation, RoleExecutor, RoleStatement, SqlError, SqlState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::activity::{Activity, ActivityRecorder};
@@ -35,7 +35,7 @@ use crate::admission::WriteTimeout;
 use crate::cancel::{CancelCause, CancelRegistration, locks_lost_error, role_cannot_log_in_error};
 use crate::database::{Database, Transaction};
 use crate::locks::SessionLocks;
-use crate::roles::{self, SessionRole};
+use crate::roles::{self, SessionRole, TransactionalRoles};
 
 /// The size above which a connection's input buffer is freed once it is empty.
 const INPUT_BUFFER_RETAINED_BYTES: usize = 256 * 1024;
@@ -105,7 +105,9 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
     output.put_backend_key_data(registered.process, registered.secret);
     let database_id = open.session_role.database.id;
     let locks = SessionLocks::new(&shared.locks, database_id, registered.process, Arc::clone(&registered.slot));
+session.enable_two_phase_commit();
     let info = session.info_mut();
+info.set_role_executor(Arc::new(TransactionalRoles(shared.database.clone())));
     shared.database.tell_cluster_version(info);
     info.backend_pid = registered.process;
     info.limits.memory = open.role_limits.memory.of_session(shared.options.sql_memory / SESSION_MEMORY_DIVISOR);
@@ -371,11 +373,14 @@ impl Connection {
             }
             Output::Role(role) => {
                 let changed = self.execute_role_statement(&role).await;
-                self.audit.record_role_statement(&role, &changed);
+if changed.is_ok() && !self.session.role_shares_transaction() { self.audit.record_own_commit(); }
                 return answer(Input::Ran(StatementResult::done(changed.map(CommandTag::Command))));
             }
             Output::Commit => {
-                let committed = self.commit_and_finish_job().await;
+                let committed = match self.session.two_phase_step().map(|(action, gid)| (action, gid.to_owned())) {
+Some((action, gid)) => Box::pin(self.run_two_phase_step(action, gid)).await,
+None => self.commit_and_finish_job().await,
+};
                 self.audit.observe_commit(&committed);
                 if committed.is_ok() {
                     self.locks.release_transaction_locks().await;
@@ -484,6 +489,11 @@ impl Connection {
         let statement = self.session.current_statement().map(|current| current.statement);
         let statement = statement.ok_or_else(|| SqlError::internal("there is no current statement"))?;
         database.tell_cluster_version(info);
+if self.session.role_shares_transaction() {
+let (executor, store) = (TransactionalRoles(database.clone()), begun(&mut self.transaction)?.store_mut());
+store.begin_statement(self.registered.process, false);
+return tokio::task::block_in_place(|| executor.execute(statement.text(), store, info)).map(|(tag, _)| tag);
+}
         let tag = roles::execute_role_statement(database, info, statement, role).await?;
         self.shared.sessions.trigger_role_recheck();
         self.update_root_password(role);

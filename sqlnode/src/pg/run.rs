@@ -8,6 +8,7 @@ mod isolation;
 mod listening;
 mod schema_change;
 mod system_time;
+mod two_phase;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -155,16 +156,10 @@ impl Connection {
     /// Commits the store's transaction, if there is one.
     pub(super) async fn commit(&mut self) -> Result<(), SqlError> {
         let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
-        if !transaction.store().is_read_only() && !self.fence_on_advisory_locks(&mut transaction)? {
-            // The transaction's snapshot predates this node's registration as a lock holder, so it cannot verify the
-            // advisory locks taken since.
-            let message = "the transaction must be run again: it began before its session's advisory locks";
-            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
-        }
-        self.check_deferred_constraints(&mut transaction)?;
+self.check_before_commit(&mut transaction)?;
         self.prepare_temporary_tables_for_commit(&mut transaction)?;
         let (channels, read_timestamp) = (self.prepare_channels(&mut transaction)?, transaction.read_timestamp());
-        let committed = self.database.commit(transaction).await.map_err(sql_error);
+let committed = self.commit_on_recent_snapshot(transaction).await.map_err(sql_error);
         if let Ok(Some(timestamp)) = committed {
             self.last_commit = timestamp;
         }
@@ -175,6 +170,16 @@ impl Connection {
         self.await_notifications(read_timestamp).await;
         Ok(())
     }
+
+fn check_before_commit(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        if !transaction.store().is_read_only() && !self.fence_on_advisory_locks(transaction)? {
+            // The transaction's snapshot predates this node's registration as a lock holder, so it cannot verify the
+            // advisory locks taken since.
+            let message = "the transaction must be run again: it began before its session's advisory locks";
+            return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
+        }
+        self.check_deferred_constraints(transaction)
+}
 
     /// Makes a transaction's commit depend on the session still holding its advisory locks. Returns false if the
     /// transaction's snapshot does not show them as held.

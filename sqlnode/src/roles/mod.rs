@@ -1,16 +1,19 @@
 //! SQL login roles, stored in `system.roles` with SCRAM verifiers instead of passwords.
 //!
-//! The first node creates `root`. Each statement about roles is its own transaction, and `RoleChange` decides who may
-//! run it. A session acts as a role only while that same role exists and may log in; see `SessionRole`.
+//! The first node creates `root`. `RoleChange` decides who may run a statement about roles.
+//! A session acts as a role only while that same role exists and may log in; see `SessionRole`.
 
+mod description;
 mod quota;
 mod session_role;
 mod settings;
 mod verifier;
 
-use rockpool_sql::{RoleAction, RoleChange, RoleStatement, SessionInfo, SqlError, SqlState, Statement, Type, Value};
+use rockpool_sql::{RoleAction, RoleChange, RoleExecutor, RoleStatement, SessionInfo, SqlError, SqlState, Statement, StatementKind, Store, Type, Value};
+use rockpool_types::{DatabaseId, DatabaseStore};
 
-use crate::database::{Database, DbError, Tx, sql_error, time};
+use crate::database::{Database, DbError, EngineExecutor, Tx, sql_error, time};
+pub(crate) use description::{describe, split_description};
 pub(crate) use session_role::SessionRole;
 use verifier::ParamCounts;
 pub use verifier::Verifier;
@@ -105,26 +108,59 @@ pub(crate) fn ensure_root(tx: &mut Tx<'_>, verifier: &Verifier) -> Result<(), Db
     Ok(())
 }
 
-/// Executes CREATE, ALTER or DROP ROLE for a session, and returns the command tag.
+/// Executes CREATE, ALTER or DROP ROLE for a session in a transaction of its own, and returns the command tag.
 pub(crate) async fn execute_role_statement(
     database: &Database,
     session: &SessionInfo,
     parsed: &Statement,
     statement: &RoleStatement,
 ) -> Result<&'static str, SqlError> {
-    for name in &statement.names {
-        check_name(name, statement.action)?;
+    let verifier = check_and_hash(database, parsed, statement)?;
+    database.engine_transaction(|executor| change_roles(executor, session, parsed, statement, verifier.as_deref())).await.map_err(sql_error)
+}
+
+/// Executes role statements in sessions' transactions. It holds the main database.
+pub(crate) struct TransactionalRoles(pub(crate) Database);
+
+impl std::fmt::Debug for TransactionalRoles {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("TransactionalRoles")
     }
-    let verifier = match &statement.password {
-        Some(Some(password)) => Some(new_verifier(database, password)?.to_string()),
-        _ => None,
-    };
-    let done = database.engine_transaction(|executor| {
-        let change = executor.with_store(|store, _, caches| RoleChange::check(parsed, store, session, caches))?;
-        write_role_rows(&mut executor.tx(), statement, verifier.as_deref())?;
-        executor.with_store(|store, own_session, caches| change.apply(store, own_session, caches))
-    });
-    done.await.map_err(sql_error)?;
+}
+
+impl RoleExecutor for TransactionalRoles {
+    fn execute(&self, sql: &str, store: &mut dyn Store, session: &SessionInfo) -> Result<(&'static str, String), SqlError> {
+        let statements = rockpool_sql::parse(sql)?;
+        let Some((parsed, StatementKind::Role(statement))) = statements.first().map(|it| (it, it.kind())) else {
+            return Err(SqlError::internal("a role statement was expected"));
+        };
+        if statement.password.is_some() && statement.names.iter().any(|name| name == ROOT) {
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "a routine cannot change root's password"));
+        }
+        let verifier = check_and_hash(&self.0, parsed, statement)?;
+        let main = &mut DatabaseStore::new(store, DatabaseId::MAIN);
+        let tag = change_roles(&mut self.0.executor(main), session, parsed, statement, verifier.as_deref());
+        Ok((tag.map_err(sql_error)?, describe(parsed, statement)))
+    }
+}
+
+/// Checks a statement's names, and returns the verifier of its password.
+fn check_and_hash(database: &Database, parsed: &Statement, statement: &RoleStatement) -> Result<Option<String>, SqlError> {
+    statement.names.iter().try_for_each(|name| check_name(name, statement.action))?;
+    RoleChange::new_name(parsed).map_or(Ok(()), |name| check_name(&name, RoleAction::Create))?;
+    match &statement.password {
+        Some(Some(password)) => Ok(Some(new_verifier(database, password)?.to_string())),
+        _ => Ok(None),
+    }
+}
+
+fn change_roles(executor: &mut EngineExecutor<'_>, session: &SessionInfo, parsed: &Statement, statement: &RoleStatement, verifier: Option<&str>) -> Result<&'static str, DbError> {
+    let change = executor.with_store(|store, _, caches| RoleChange::check(parsed, store, session, caches))?;
+    write_role_rows(&mut executor.tx(), statement, verifier)?;
+    if let (Some(new), [old]) = (RoleChange::new_name(parsed), &statement.names[..]) {
+        executor.tx().execute("UPDATE system.roles SET name = $2 WHERE name = $1", &[Value::text(old), Value::text(new)])?;
+    }
+    executor.with_store(|store, own_session, caches| change.apply(store, own_session, caches))?;
     Ok(match statement.action {
         RoleAction::Create => "CREATE ROLE",
         RoleAction::Alter => "ALTER ROLE",
@@ -132,7 +168,7 @@ pub(crate) async fn execute_role_statement(
     })
 }
 
-/// Creates a verifier with a fresh salt. Hashing takes milliseconds, so call this outside any transaction.
+/// Creates a verifier with a fresh salt. Hashing takes milliseconds, so call this outside a retry loop.
 pub(crate) fn new_verifier(database: &Database, password: &str) -> Result<Verifier, SqlError> {
     if password.is_empty() || password.len() > PASSWORD_BYTES_MAX || password.contains('\0') {
         let message = format!("a password has 1 to {PASSWORD_BYTES_MAX} bytes");

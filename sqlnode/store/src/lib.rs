@@ -10,6 +10,7 @@
 mod convert;
 mod feed;
 mod notifications;
+mod reservations;
 mod snapshot;
 mod store;
 
@@ -17,4 +18,5 @@ pub use convert::{sql_lock_strength, store_error};
 pub use feed::{ChangeFeed, FeedBatch, FeedChange, FeedCursor, FeedEvent, FeedLimits, FeedStatus, TableFilter};
 pub use notifications::{CommittedNotification, Listeners, NotificationReader};
 pub use snapshot::{SnapshotReads, StoreSnapshot};
+pub use store::two_phase::Preparation;
 pub use store::{CommitStep, EngineStore, UNLOCK_TIMEOUT};

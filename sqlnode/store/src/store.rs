@@ -1,6 +1,9 @@
 //! The transaction in which a SQL session's statements run.
 
+pub(crate) mod two_phase;
+
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rockpool_engine::{
@@ -14,9 +17,12 @@ use rockpool_types::{
 };
 
 use crate::convert::{denial_error, engine_direction, engine_lock_strength, lock_need, lock_result, store_error};
+use crate::reservations::{Reservations, reserved_error};
 
 /// How long a rollback waits for confirmation that its row locks are released. They are released regardless.
 pub const UNLOCK_TIMEOUT: Duration = Duration::from_secs(1);
+/// The size at which `read_locks` is pruned: twice what a transaction can hold.
+const READ_LOCKS_MAX: usize = 128 * 1024;
 
 /// A read snapshot with buffered writes and row locks. SQL records the locks that it needs while a statement executes,
 /// and the driver requests them afterwards.
@@ -42,6 +48,9 @@ pub struct EngineStore {
     /// The size of the read set before any statement added to it.
     baseline: usize,
     write_counts: WriteCounts,
+    reservations: Reservations,
+    /// The locks that were requested without a write. `PREPARE TRANSACTION` reserves those that are still held.
+    read_locks: RefCell<BTreeMap<Vec<u8>, RowLockStrength>>,
 }
 
 /// The result of the last `peek`, valid until the next write, rollback or advance.
@@ -81,6 +90,8 @@ impl EngineStore {
             savepoints: Vec::new(),
             baseline: 0,
             write_counts: WriteCounts::default(),
+            reservations: Reservations::default(),
+            read_locks: RefCell::default(),
         }
     }
 
@@ -101,6 +112,9 @@ impl EngineStore {
     pub fn begin_statement(&mut self, process: i32, single: bool) {
         (self.label, self.is_single) = (process, single);
         self.locks.get_mut().begin_statement();
+        if self.read_locks.get_mut().len() > READ_LOCKS_MAX {
+            self.prune_read_locks();
+        }
         if !single {
             self.inner.settle_reads();
         }
@@ -139,6 +153,7 @@ impl EngineStore {
     /// Returns the engine's transaction, for the driver to advance its snapshot.
     pub fn transaction_mut(&mut self) -> &mut Transaction {
         self.peeked.take();
+        self.reservations.forget_snapshot();
         &mut self.inner
     }
 
@@ -249,6 +264,7 @@ impl EngineStore {
         // for it even if it locks no row.
         let waits_for_table = self.is_single && self.mode.is_some_and(|mode| mode.changes) && is_row_key(&key);
         let key = self.database.stored_key(key).into_owned();
+        self.reservations.record_write(&key);
         if waits_for_table {
             self.locks.get_mut().want_write_intention(&key);
         }
@@ -331,6 +347,21 @@ impl Store for EngineStore {
         let Some(need) = self.mode.and_then(|mode| lock_need(reason, mode)) else { return Ok(RowLockStatus::No) };
         let (key, writes) =
             (self.database.stored_key(key), reason == LockReason::Change || strength == RowLockStrength::Claim);
+        // A lock on a prepared transaction's row would delay its commit. A failed read is left for this one's commit to report.
+        if strength != RowLockStrength::KeyShare
+            && let Ok(Some(holder)) = self.reservations.holder_of(&key, &self.inner)
+        {
+            return if reason == LockReason::SkipLocked {
+                Ok(RowLockStatus::Skipped)
+            } else {
+                Err(reserved_error(holder))
+            };
+        }
+        if !writes {
+            let mut read_locks = self.read_locks.borrow_mut();
+            let held = read_locks.entry(key.to_vec()).or_insert(strength);
+            *held = std::cmp::max_by_key(*held, strength, |it| engine_lock_strength(*it));
+        }
         match self.locks.borrow_mut().want_with_intention(&key, engine_lock_strength(strength), need, writes) {
             Ok(LockStatus::Yes) => Ok(RowLockStatus::Yes),
             Ok(LockStatus::No) => Ok(RowLockStatus::No),

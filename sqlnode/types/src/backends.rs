@@ -55,6 +55,17 @@ pub trait Backends {
     fn now_us(&self) -> i64;
 }
 
+/// A prepared statement, as `pg_prepared_statements` shows it.
+#[derive(Clone, Debug)]
+pub struct StatementInfo {
+    pub name: String,
+    pub statement: String,
+    pub prepared_us: i64,
+    pub parameter_types: Vec<u32>,
+    /// True after `PREPARE`, and false after a Parse message.
+    pub from_sql: bool,
+}
+
 /// An open cursor, as `pg_cursors` shows it.
 #[derive(Clone, Debug)]
 pub struct CursorInfo {

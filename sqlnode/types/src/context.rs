@@ -118,6 +118,10 @@ pub trait CatalogLookup {
     fn view_definition(&self, _oid: u32) -> Option<String> {
         None
     }
+    /// Returns the session's named prepared statements.
+    fn prepared_statements(&self) -> Vec<crate::backends::StatementInfo> {
+        Vec::new()
+    }
     /// Returns the session's open cursors.
     fn cursors(&self) -> Vec<CursorInfo> {
         Vec::new()

@@ -32,7 +32,7 @@ mod store;
 
 pub use acl::{AclItem, Privileges, RoleMembership};
 pub use aliases::*;
-pub use backends::{BackendInfo, BackendSignal, Backends, CursorInfo};
+pub use backends::{BackendInfo, BackendSignal, Backends, CursorInfo, StatementInfo};
 pub use context::{
     CatalogLookup, DATABASE_OID, EvalContext, INFORMATION_SCHEMA, IntervalStyle, NoCatalog, PG_CATALOG, Random,
     RelationKind, Role, RoutineText, Settings, TextContext,

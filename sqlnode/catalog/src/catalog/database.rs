@@ -56,13 +56,18 @@ pub fn is_database_oid(oid: u32) -> bool {
     DATABASE_OIDS.contains(&oid) || INITIAL_DATABASES.iter().any(|(_, id)| id.0 == oid)
 }
 
+/// Returns the stored key that `DROP DATABASE` writes.
+pub fn dropped_database_key(database: DatabaseId) -> Vec<u8> {
+    database.prefix_in(&[1, DROPPED_TAG])
+}
+
 /// Returns true if a database has been dropped. Otherwise the transaction cannot commit a write after a later drop.
 pub fn is_database_dropped(database: DatabaseId, store: &dyn Store) -> Result<bool> {
     if database.is_main() {
         return Ok(false);
     }
     let main = main_database(store);
-    main.note(&database.prefix_in(&[1, DROPPED_TAG]))?;
+    main.note(&dropped_database_key(database))?;
     Ok(main.peek(&database.prefix_in(&[1, ENTRY_TAG]))?.is_none() && main.peek(NEXT_OID_KEY)?.is_some())
 }
 
@@ -110,7 +115,7 @@ impl Databases {
         let mut main = DatabaseStore::new(store, DatabaseId::MAIN);
         for id in before.by_id.keys().filter(|id| !self.by_id.contains_key(id)) {
             main.delete(id.prefix_in(&[1, ENTRY_TAG]))?;
-            main.delete(id.prefix_in(&[1, DROPPED_TAG]))?;
+            main.delete(dropped_database_key(*id))?;
         }
         for (id, database) in &self.by_id {
             if before.next_oid.is_none() || before.by_id.get(id) != Some(database) {

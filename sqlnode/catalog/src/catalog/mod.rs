@@ -53,8 +53,8 @@ pub use bytes::{
 };
 pub use codec::write_expression;
 pub use collation::{Collation, DEFAULT_COLLATION_OID};
-pub use database::is_database_dropped;
 pub use database::{DEFAULT_TEMPLATE, Database, Databases, is_database_oid, main_database};
+pub use database::{dropped_database_key, is_database_dropped};
 pub use expression::{StoredExpr, read_node_tree};
 pub use inverted::{INVERTED_CLASSES, InvertedClassInfo, index_entry_keys, term_key};
 pub use job_progress::{JobPhase, JobProgress};
@@ -73,7 +73,7 @@ pub use storage::{
     sequence_epoch_key, sequence_of_epoch_key, sequence_uncalled_key, sequence_value_key, table_busy_error,
     write_sequence_epoch,
 };
-pub use storage::{VERSION_KEY, is_row_key, is_table_busy, table_key_range, table_of_key};
+pub use storage::{VERSION_KEY, is_row_key, is_table_busy, table_entry_key, table_key_range, table_of_key};
 pub use table_lock::table_lock_mode;
 pub use table_lock::{TableLocks, mark_table_written};
 use temporary::resolve_schema_name;

@@ -19,6 +19,7 @@
 //!   01 1b <queue> <number>     event of a deferred trigger, deleted before commit: see exec/triggers/deferred.rs
 //!   01 20, 01 21               statistics of tables and columns: see statistics.rs
 //!   01 28 to 01 2b             databases: see database.rs
+//!   01 38 to 01 3b             prepared transactions: see two_phase/mod.rs
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
 //! ```
@@ -475,6 +476,11 @@ pub fn index_prefix(table: u32, index: u32) -> Vec<u8> {
     key.extend(table.to_be_bytes());
     key.extend(index.to_be_bytes());
     key
+}
+
+/// Returns the key of a table's definition.
+pub fn table_entry_key(table: u32) -> Vec<u8> {
+    object_key(TABLE_KEY_TAG, table)
 }
 
 /// Returns the key range of a table's rows and index entries.

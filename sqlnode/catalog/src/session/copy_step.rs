@@ -1,4 +1,4 @@
-//! Makes the INSERTs behind one `COPY FROM` fire statement triggers as one statement.
+//! Makes the INSERTs behind one `COPY FROM` fire triggers as one statement.
 
 use super::{SessionInfo, lock_session_state};
 
@@ -7,9 +7,9 @@ use super::{SessionInfo, lock_session_state};
 pub enum CopyStep {
     /// An INSERT of no rows that fires the BEFORE statement triggers.
     Start,
-    /// A batch of rows. Of the statement triggers, it fires only those with a transition table.
+    /// A batch of rows. Of the AFTER triggers, it fires only those with a transition table.
     Rows,
-    /// An INSERT of no rows that fires the other AFTER statement triggers.
+    /// An INSERT of no rows that fires the other AFTER triggers.
     End,
 }
 

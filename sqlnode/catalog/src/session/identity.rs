@@ -30,6 +30,7 @@ pub struct Identity {
     pub superusers: BTreeSet<String>,
     /// Set while statements read the past.
     pub present: Option<Present>,
+    pub(super) role_executor: Option<Arc<dyn super::RoleExecutor>>,
 }
 
 /// The state that decides on privileges under `AS OF SYSTEM TIME`.

@@ -27,6 +27,8 @@ pub struct SessionState {
     pub deferred: Deferred,
     /// The rows of `pg_cursors`, which the cursors themselves keep alive.
     pub cursors: Vec<std::sync::Weak<rockpool_types::CursorInfo>>,
+    /// Likewise the rows of `pg_prepared_statements`.
+    pub statements: Vec<std::sync::Weak<rockpool_types::StatementInfo>>,
     pub identity: super::identity::Identity,
     pub notifications: super::notifications::NotificationState,
     pub schema_changes: SchemaChanges,

@@ -7,7 +7,9 @@
 //! A record names a key, not a statement, and the recheck asks whether that key is still in violation. So it is
 //! harmless that rolling back to a savepoint undoes writes but not their records.
 
-use rockpool_catalog::session::{Deferred, Row, Side, Violation, ViolationDetails, lock_session_state, search_path};
+use rockpool_catalog::session::{
+    CopyStep, Deferred, Row, Side, Violation, ViolationDetails, lock_session_state, search_path,
+};
 use rockpool_catalog::{Catalog, Deferral, ForeignKey, Index, Table, decode_stored_row, index_prefix};
 use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
 use rockpool_types::{Direction, Result, SqlError, SqlState, Value};
@@ -25,6 +27,18 @@ const DUPLICATE_OVERHEAD_BYTES: usize = 64;
 /// Returns true if a constraint is currently deferred until commit.
 pub(super) fn is_deferred(id: u32, deferral: Deferral, runtime: &Runtime<'_>) -> bool {
     deferral != Deferral::Never && lock_session_state(&runtime.session.state).deferred.is_deferred(id, deferral)
+}
+
+/// Returns true if a new row's parent may be missing for now. A COPY may still bring one that is in the same table.
+pub(super) fn may_lack_parent(child: &Table, key: &ForeignKey, runtime: &Runtime<'_>) -> bool {
+    let copy_step = || {
+        runtime
+            .host()
+            .map_or_else(|| lock_session_state(&runtime.session.state).routines.copy_step, |host| host.copy_step())
+    };
+    is_deferred(key.id, key.deferral, runtime)
+        || (runtime.catalog.partitions.lineage(child.id).any(|id| id == key.parent)
+            && copy_step() == Some(CopyStep::Rows))
 }
 
 /// Records a foreign key violation, to be rechecked at commit.

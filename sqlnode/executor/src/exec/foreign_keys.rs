@@ -186,7 +186,7 @@ impl<'a> ForeignChecks<'a> {
             let row = decode_stored_row(table, &bytes)?;
             let ctx = Context::new(&*store, runtime);
             for key in &table.foreign_keys {
-                if deferred::is_deferred(key.id, key.deferral, runtime) {
+                if deferred::may_lack_parent(table, key, runtime) {
                     if !reference_is_valid(key, &row, &ctx)? {
                         deferred::defer_fk_violation(
                             key,

@@ -122,6 +122,9 @@ pub(super) fn parse_custom_statement(
     if let Some(statement) = super::user_type::parse_type_statement(parser)? {
         return Ok(Some((SyntaxTree::Type(statement), StatementKind::Ddl)));
     }
+    if let Some(parsed) = super::session_forms::parse_session_form(parser)? {
+        return Ok(Some(parsed));
+    }
     if let Some(kind) = super::access::parse_set_role(parser)? {
         return Ok(Some((SyntaxTree::Kind, kind)));
     }

@@ -78,7 +78,7 @@ pub struct RoleStatement {
 
 impl RoleStatement {
     /// Creates a role statement without options.
-    fn new(action: RoleAction, names: Vec<String>, tolerant: bool) -> Self {
+    pub(super) fn new(action: RoleAction, names: Vec<String>, tolerant: bool) -> Self {
         RoleStatement {
             action,
             names,
@@ -189,7 +189,11 @@ pub enum StatementKind {
     Unsupported(String),
 }
 
-fn setting_name(name: &ObjectName) -> Result<String> {
+fn role_name(name: &ObjectName) -> Result<String> {
+    Ok(name_parts(name)?.join("."))
+}
+
+pub(super) fn setting_name(name: &ObjectName) -> Result<String> {
     Ok(name_parts(name)?.join(".").to_lowercase())
 }
 
@@ -210,7 +214,7 @@ fn literal_or_ident_text(expr: &Expr) -> Result<String> {
     }
 }
 
-fn parse_setting_value(values: &[Expr]) -> Result<SetValue> {
+pub(super) fn parse_setting_value(values: &[Expr]) -> Result<SetValue> {
     if let [Expr::Identifier(ident)] = values
         && ident.quote_style.is_none()
         && ident.value.eq_ignore_ascii_case("default")
@@ -308,7 +312,7 @@ fn parse_password(password: &ast::Password) -> Result<Option<String>> {
 fn classify_create_role(role: &ast::CreateRole) -> Result<StatementKind> {
     let mut names = Vec::new();
     for name in &role.names {
-        names.push(setting_name(name)?);
+        names.push(role_name(name)?);
     }
     Ok(StatementKind::Role(RoleStatement {
         password: role.password.as_ref().map(parse_password).transpose()?,
@@ -328,18 +332,10 @@ fn parse_connection_limit(limit: &Expr) -> Result<i32> {
         .ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid connection limit: {given}")))
 }
 
-/// Parses the SET or RESET clause of ALTER ROLE. Returns `None` for unsupported forms.
+/// Parses the RESET clause of ALTER ROLE. Returns `None` for unsupported forms.
 fn parse_role_setting(operation: &ast::AlterRoleOperation) -> Result<Option<RoleSetting>> {
-    use ast::{AlterRoleOperation as Operation, ResetConfig, SetConfigValue};
+    use ast::{AlterRoleOperation as Operation, ResetConfig};
     Ok(match operation {
-        Operation::Set { config_name, config_value, in_database: None } => {
-            let value = match config_value {
-                SetConfigValue::Default => SetValue::Default,
-                SetConfigValue::Value(value) => parse_setting_value(std::slice::from_ref(value))?,
-                SetConfigValue::FromCurrent => return Ok(None),
-            };
-            Some(RoleSetting::Set(setting_name(config_name)?, value))
-        }
         Operation::Reset { config_name: ResetConfig::ALL, in_database: None } => Some(RoleSetting::Reset(None)),
         Operation::Reset { config_name: ResetConfig::ConfigName(name), in_database: None } => {
             Some(RoleSetting::Reset(Some(setting_name(name)?)))
@@ -354,6 +350,7 @@ fn classify_alter_role(name: &Ident, operation: &ast::AlterRoleOperation) -> Res
         role.setting = parse_role_setting(operation)?;
         return Ok(match role.setting {
             Some(_) => StatementKind::Role(role),
+            None if matches!(operation, ast::AlterRoleOperation::RenameRole { .. }) => StatementKind::Role(role),
             None => StatementKind::Unsupported("this form of ALTER ROLE".to_string()),
         });
     };
@@ -366,6 +363,7 @@ fn classify_alter_role(name: &Ident, operation: &ast::AlterRoleOperation) -> Res
             // `RoleChange` reads these from the syntax tree.
             ast::RoleOption::Inherit(_) | ast::RoleOption::CreateRole(_) | ast::RoleOption::CreateDB(_) => {}
             ast::RoleOption::BypassRLS(_) | ast::RoleOption::Replication(false) => {}
+            ast::RoleOption::ValidUntil(time) if literal_or_ident_text(time)? == "infinity" => {}
             other => return Ok(StatementKind::Unsupported(format!("the role option {other}"))),
         }
     }
@@ -421,7 +419,7 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
         | Ast::AlterCollation(_)
         | Ast::Truncate(_) => Kind::Ddl,
         Ast::Drop { object_type: ast::ObjectType::Role | ast::ObjectType::User, if_exists, names, .. } => {
-            let names = names.iter().map(setting_name).collect::<Result<_>>()?;
+            let names = names.iter().map(role_name).collect::<Result<_>>()?;
             Kind::Role(RoleStatement::new(RoleAction::Drop, names, *if_exists))
         }
         Ast::Drop { .. } => Kind::Ddl,

@@ -26,6 +26,7 @@ mod respell;
 mod rewrite;
 mod routine;
 mod schema_elements;
+mod session_forms;
 mod size_estimate;
 mod system_time;
 mod trigger;

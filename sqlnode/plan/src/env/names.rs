@@ -240,6 +240,10 @@ impl CatalogLookup for NameResolver<'_> {
         self.definition_renderer().render_partition_key(table)
     }
 
+    fn prepared_statements(&self) -> Vec<rockpool_types::StatementInfo> {
+        self.session.listed_statements()
+    }
+
     fn cursors(&self) -> Vec<rockpool_types::CursorInfo> {
         self.session.listed_cursors()
     }

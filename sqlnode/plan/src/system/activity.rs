@@ -4,13 +4,35 @@
 use rockpool_catalog::Catalog;
 use rockpool_catalog::access::membership::{MONITORING_ROLES, inherited_roles};
 use rockpool_catalog::session::Row;
-use rockpool_types::{BackendInfo, EvalContext, Result, UNIX_OFFSET_MICROS, Value};
+use rockpool_types::{BackendInfo, EvalContext, Result, Type, UNIX_OFFSET_MICROS, Value};
 
 use super::TableDefinition;
 use super::roles::role_oid;
 use super::row::{int4, nullable_text, oid, text};
 
-pub(super) const ROWS: &[TableDefinition] = &[("pg_stat_activity", pg_stat_activity), ("pg_cursors", pg_cursors)];
+pub(super) const ROWS: &[TableDefinition] = &[
+    ("pg_stat_activity", pg_stat_activity),
+    ("pg_cursors", pg_cursors),
+    ("pg_prepared_statements", pg_prepared_statements),
+];
+
+fn pg_prepared_statements(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let rows = context.catalog.prepared_statements().into_iter().map(|it| {
+        let types = Value::array(Type::Regtype, it.parameter_types.into_iter().map(oid).collect());
+        let prepared = Value::Timestamptz(it.prepared_us - UNIX_OFFSET_MICROS);
+        // The uses of generic and custom plans are not counted.
+        vec![
+            text(it.name),
+            text(it.statement),
+            prepared,
+            types,
+            Value::Bool(it.from_sql),
+            Value::Int8(0),
+            Value::Int8(0),
+        ]
+    });
+    Ok(rows.collect())
+}
 
 fn pg_cursors(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let rows = context.catalog.cursors().into_iter().map(|cursor| {

@@ -1,13 +1,24 @@
-//! The `pg_locks` view, with advisory, row and table locks.
+//! The `pg_locks` view, with advisory, row and table locks, and `pg_prepared_xacts`.
 
 use rockpool_catalog::session::Row;
+use rockpool_catalog::two_phase::{PreparedList, PreparedTransaction};
 use rockpool_catalog::{Catalog, table_lock_mode, table_of_key};
 use rockpool_types::{DatabaseId, EvalContext, Result, RowLockInfo, RowLockStrength, UNIX_OFFSET_MICROS, Value};
 
 use super::TableDefinition;
-use super::row::{boolean, int4, oid, text};
+use super::row::{boolean, int4, nullable_text, oid, text};
 
-pub(super) const ROWS: &[TableDefinition] = &[("pg_locks", pg_locks)];
+pub(super) const ROWS: &[TableDefinition] = &[("pg_locks", pg_locks), ("pg_prepared_xacts", pg_prepared_xacts)];
+
+fn pg_prepared_xacts(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let Some(store) = context.store else { return Ok(Vec::new()) };
+    let row = |it: PreparedTransaction| {
+        let database = nullable_text(catalog.databases.by_id.get(&it.database).map(|database| &database.name));
+        let prepared = Value::Timestamptz(it.prepared_us - UNIX_OFFSET_MICROS);
+        vec![Value::Int8(it.id.into()), text(it.gid), prepared, text(it.owner), database]
+    };
+    Ok(PreparedList::read(store)?.transactions.into_iter().map(row).collect())
+}
 
 fn pg_locks(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let Some(locks) = context.locks else { return Ok(Vec::new()) };

@@ -74,12 +74,13 @@ impl TransactionBlock {
 
     pub(super) fn store_isolation(&mut self, reads_committed: bool) {
         if std::mem::replace(&mut self.reads_committed, reads_committed) != reads_committed {
-            self.publish_isolation_setting();
+            self.publish_modes();
         }
     }
 
-    /// Publishes the isolation level to `current_setting()`.
-    pub(super) fn publish_isolation_setting(&mut self) {
+    /// Publishes the isolation level and the access mode to `current_setting()`.
+    pub(super) fn publish_modes(&mut self) {
         self.info.settings.insert(ISOLATION_SETTING.to_owned(), self.isolation_name().to_owned());
+        self.info.settings.insert("transaction_read_only".to_owned(), crate::settings::format_bool(self.read_only));
     }
 }

@@ -16,7 +16,8 @@ impl SqlSession {
         if !self.isolator.is_busy() {
             match self.poll_output()? {
                 Output::Run => self.isolate_statement(),
-                output @ (Output::Prepare { .. } | Output::CopyOut(_)) => {
+                output @ Output::Role(_) if !self.role_shares_transaction => return Some(Action::Session(output)),
+                output @ (Output::Prepare { .. } | Output::CopyOut(_) | Output::Role(_)) => {
                     self.refresh_snapshot();
                     self.isolator.forward(output);
                 }

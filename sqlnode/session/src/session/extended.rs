@@ -41,11 +41,12 @@ impl SqlSession {
         }
         let hints = types.iter().map(|oid| declared_param_type(*oid)).collect::<Result<Vec<_>, _>>()?;
         let statement = statements.pop().map(Arc::new);
+        let is_two_phase = statement.as_ref().is_some_and(|it| self.two_phase_action(it.kind()).is_some());
         if let Some(statement) = &statement {
             self.block.reject_if_aborted(statement.kind())?;
         }
         match statement {
-            Some(statement) if needs_catalog_binding(statement.kind()) => {
+            Some(statement) if needs_catalog_binding(statement.kind()) && !is_two_phase => {
                 self.emit_statement_start();
                 self.block.enter_transaction();
                 self.run_in_transaction(PendingAction::Prepare { name, statement, hints });
@@ -65,7 +66,18 @@ impl SqlSession {
         if let Some(prepared) = &prepared {
             memory.resize(memory.bytes().max(prepared.bytes() + name.len()))?;
         }
-        self.statements.insert(name, Arc::new(PreparedStatement { statement, prepared, _memory: memory }));
+        let written = self.work.as_ref().map(|work| &work.statement).or(statement.as_ref());
+        let listed = (!name.is_empty()).then(|| {
+            self.block.session_info().list_statement(rockpool_types::StatementInfo {
+                name: name.clone(),
+                statement: written.map_or("", |it| it.text()).to_owned(),
+                prepared_us: self.now.wall_us,
+                parameter_types: prepared.iter().flat_map(|it| it.params()).map(rockpool_types::Type::oid).collect(),
+                from_sql: self.work.is_some(),
+            })
+        });
+        self.statements
+            .insert(name, Arc::new(PreparedStatement { statement, prepared, _listed: listed, _memory: memory }));
         // Only the statement PREPARE is a current statement; a Parse message is not.
         match self.work {
             Some(_) => self.complete_with_tag(CommandTag::Command("PREPARE")),

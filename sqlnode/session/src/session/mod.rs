@@ -8,6 +8,7 @@ mod prepare_execute;
 mod routines;
 mod statement;
 mod transaction;
+mod two_phase;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -101,6 +102,8 @@ pub struct SqlSession {
     /// The last statement that ran, if its routines changed the schema, with those changes.
     nested_changes: Option<(Arc<Statement>, Vec<String>)>,
     now: Now,
+    has_two_phase_commit: bool,
+    role_shares_transaction: bool,
     rng: ChaCha12Rng,
     /// The setting values last reported to the client.
     reported: Vec<ReportedSetting>,
@@ -130,6 +133,8 @@ impl SqlSession {
             just_begun: false,
             nested_changes: None,
             now: Now::default(),
+            has_two_phase_commit: false,
+            role_shares_transaction: false,
             rng: ChaCha12Rng::from_seed(seed),
             reported: Vec::new(),
             reported_version: u64::MAX,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use rockpool_sql::{
-    CommandTag, FetchCursor, FetchDirection, MemoryReservation, SqlError, SqlState, Statement, StatementKind,
+    CommandTag, FetchCursor, FetchDirection, MemoryReservation, RoleStatement, SqlError, SqlState, Statement,
+    StatementKind,
 };
 
 use super::prepare_execute::Invocation;
@@ -61,6 +62,7 @@ impl SqlSession {
     ) -> Result<(), SqlError> {
         self.emit_statement_start();
         let extended = executed.is_some();
+        self.block.in_script = !extended && !self.single;
         let fresh = match self.block.transaction_status() {
             TransactionStatus::Idle => extended || self.single,
             TransactionStatus::Implicit => extended && !self.executed,
@@ -74,7 +76,10 @@ impl SqlSession {
                 self.portals.remove(name);
                 Step::Done("CLOSE CURSOR")
             }
-            kind => self.block.plan_statement(kind)?,
+            kind => match self.two_phase_action(kind) {
+                Some(action) => self.plan_two_phase(action, &statement, fresh)?,
+                None => self.block.plan_statement(kind)?,
+            },
         };
         if let Some(command) = statement.standalone_command().filter(|_| !fresh) {
             let message = format!("{command} cannot run inside a transaction block");
@@ -126,20 +131,40 @@ impl SqlSession {
                 self.executed |= extended;
                 self.run_in_transaction(PendingAction::Copy(copy));
             }
-            Step::Role(_) if self.block.transaction_status() != TransactionStatus::Implicit || self.executed => {
-                let message = "statements about roles cannot run inside a transaction block";
-                return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
-            }
-            Step::Role(role) => {
-                self.wait_state = WaitState::Run;
-                self.outputs.push_back(Output::Role(role));
-            }
+            Step::Role(role) => self.start_role_statement(role, fresh)?,
             Step::Fetch(fetch) if self.names_portal(&fetch.name) => self.fetch_from_portal(&fetch)?,
             Step::Fetch(fetch) => self.execute_fetch(&fetch)?,
             Step::Prepare(name) => self.start_prepare(name, statement.text())?,
             step => self.run_control_statement(step)?,
         }
         Ok(())
+    }
+
+    /// Runs a role statement in the session's transaction, unless it is the first there or the driver cannot do that.
+    fn start_role_statement(&mut self, role: Box<RoleStatement>, is_first: bool) -> Result<(), SqlError> {
+        // Nodes keep root's password in a file, which no rollback would restore.
+        let sets_root_password = role.password.is_some() && role.names.iter().any(|name| name == "root");
+        self.role_shares_transaction =
+            !is_first && !sets_root_password && self.block.session_info().role_executor().is_some();
+        if self.role_shares_transaction {
+            self.run_in_transaction(PendingAction::Role(role));
+        } else if self.block.transaction_status() == TransactionStatus::Implicit && !self.executed {
+            self.wait_state = WaitState::Run;
+            self.outputs.push_back(Output::Role(role));
+        } else {
+            let what = if sets_root_password { "a change of root's password" } else { "statements about roles" };
+            return Err(SqlError::new(
+                SqlState::ACTIVE_SQL_TRANSACTION,
+                format!("{what} cannot run inside a transaction block"),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns true if the pending [`Output::Role`] must run in the session's transaction instead of its own. That happens
+    /// only in a session that has a [`RoleExecutor`](rockpool_sql::RoleExecutor).
+    pub fn role_shares_transaction(&self) -> bool {
+        self.role_shares_transaction
     }
 
     /// Returns whether a cursor's name in a statement refers to a portal of the protocol.
@@ -162,6 +187,11 @@ impl SqlSession {
             }
             Step::Commit => {
                 self.commit(CommitTrigger::Explicit);
+                return Ok(());
+            }
+            Step::TwoPhase(action, gid) => {
+                self.block.enter_transaction();
+                self.run_in_transaction(PendingAction::TwoPhase(action, gid));
                 return Ok(());
             }
             Step::Rollback { tag } => {

@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rand_chacha::rand_core::Rng;
+use rockpool_sql::two_phase::TwoPhaseAction;
 use rockpool_sql::{
-    CommandTag, CopyStatement, ErrorClass, MemoryReservation, SqlError, SqlState, Statement, StatementKind, Type,
+    CommandTag, CopyStatement, ErrorClass, MemoryReservation, RoleStatement, SqlError, SqlState, Statement,
+    StatementKind, Type,
 };
 
 use super::{SqlSession, WaitState};
@@ -34,6 +36,8 @@ pub(super) enum PendingAction {
     Run,
     Copy(Box<CopyStatement>),
     Mark(String),
+    Role(Box<RoleStatement>),
+    TwoPhase(TwoPhaseAction, String),
 }
 
 /// The event that triggered a commit.
@@ -41,6 +45,8 @@ pub(super) enum PendingAction {
 pub(super) enum CommitTrigger {
     /// An explicit COMMIT.
     Explicit,
+    /// A statement of two-phase commit, with the transaction's identifier.
+    TwoPhase(TwoPhaseAction, String),
     /// The end of a single-statement transaction, with the statement's result.
     SingleStatement(CompletedStatement),
     /// The end of a simple query, with the result of its last statement.
@@ -68,6 +74,8 @@ impl SqlSession {
                 (WaitState::Prepare(name, Arc::clone(&statement)), Output::Prepare { statement, hints })
             }
             PendingAction::Run => (WaitState::Run, Output::Run),
+            PendingAction::Role(role) => (WaitState::Run, Output::Role(role)),
+            PendingAction::TwoPhase(action, gid) => return self.commit(CommitTrigger::TwoPhase(action, gid)),
             PendingAction::Mark(name) => (WaitState::Mark(name.clone()), Output::Mark(name)),
             PendingAction::Copy(copy) => {
                 self.work.iter_mut().for_each(|work| work.left = true);
@@ -167,6 +175,7 @@ impl SqlSession {
         match ending {
             CommitTrigger::Explicit => self.complete_with_tag(CommandTag::Command("COMMIT")),
             CommitTrigger::SingleStatement(done) | CommitTrigger::Query(done) => self.send_statement_completion(done),
+            CommitTrigger::TwoPhase(action, _) => self.complete_with_tag(CommandTag::Command(action.tag())),
             CommitTrigger::Pipeline => self.send_ready_for_query(),
         }
         Ok(())

@@ -132,3 +132,22 @@ async fn rows_are_copied_in_and_out_in_the_binary_format() {
     let broken = copy_in(&client, "COPY t FROM STDIN BINARY", &[b"4\tann\t0.5\n, which is text"]).await;
     assert_eq!(sqlstate_of(broken), "22P04");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn foreign_keys_and_after_triggers_see_all_copied_rows() {
+    let server = Server::start().await;
+    let client = server.connect().await;
+    let setup = "CREATE TABLE t (id int PRIMARY KEY, parent int REFERENCES t); CREATE TABLE seen (id serial, last int)";
+    let trigger = "TRUNCATE t; CREATE FUNCTION look() RETURNS trigger LANGUAGE plpgsql
+                   AS 'BEGIN INSERT INTO seen (last) SELECT max(id) FROM t; RETURN NULL; END';
+                   CREATE TRIGGER look AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION look()";
+    let rows = Vec::from_iter((1..=300).map(|id| format!("{id}\t300\n"))).concat();
+    for change in [setup, trigger] {
+        client.batch_execute(change).await.unwrap();
+        client.batch_execute("BEGIN").await.unwrap();
+        assert_eq!(sqlstate_of(copy_in(&client, "COPY t FROM STDIN", &[b"0\t301\n", rows.as_bytes()]).await), "23503");
+        client.batch_execute("ROLLBACK").await.unwrap();
+        assert_eq!(copy_in(&client, "COPY t FROM STDIN", &[rows.as_bytes()]).await.unwrap(), 300);
+    }
+    assert_eq!(copy_out(&client, "COPY (SELECT count(*), min(last) FROM seen) TO STDOUT").await.unwrap(), "300\t300\n");
+}

@@ -13,6 +13,7 @@ mod notifications;
 mod raw_messages;
 mod schema_jobs;
 mod schema_objects;
+mod scripts;
 mod streaming;
 mod support;
 mod system_time;

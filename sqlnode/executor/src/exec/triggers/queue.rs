@@ -13,7 +13,7 @@ use rockpool_plan::env::{Context, Runtime, TriggerCall, value_memory_bytes};
 use rockpool_plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolve_exprs};
 use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
 
-use super::deferred::defer;
+use super::deferred::{defer, fire_deferred_triggers};
 use crate::exec::deferred::is_deferred;
 use crate::exec::eval_row;
 use crate::exec::partitions::{convert_row, find_leaf, route};
@@ -288,6 +288,10 @@ impl TriggerQueue {
                 .map(|(ty, rows)| ((it.table, it.event), rows.map(|rows| Value::array(ty.clone(), rows))))
         };
         let transitions: BTreeMap<_, _> = statements.iter_mut().filter_map(tables).collect();
+        let copy_step = runtime.host().and_then(|host| host.copy_step());
+        if copy_step == Some(CopyStep::End) {
+            fire_deferred_triggers(false, runtime)?;
+        }
         while let Some((id, event)) = self.events.pop_front()
             && let Some(QueuedRow { table, row, new }) = self.rows.pop(runtime)?
         {
@@ -297,7 +301,8 @@ impl TriggerQueue {
             let (old, new) =
                 if event == TriggerEvent::Insert { (None, Some(&row[..])) } else { (Some(&row[..]), new.as_deref()) };
             let call = TriggerCall { trigger, table, event, old, new, transition: transitions.get(&(table.id, event)) };
-            match is_deferred(id, trigger.constraint.unwrap_or_default(), runtime) {
+            let waits_for_copy = copy_step == Some(CopyStep::Rows) && !trigger.has_transition_table();
+            match waits_for_copy || is_deferred(id, trigger.constraint.unwrap_or_default(), runtime) {
                 true => defer(&call, runtime)?,
                 false => drop(fire(&call, runtime)?),
             }

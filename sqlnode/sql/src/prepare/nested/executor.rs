@@ -135,6 +135,7 @@ impl NestedExecutor<'_, '_> {
 
     fn run_step(&self, step: Step, request: &Request, visit: &mut RowVisitor<'_>) -> Result<Completed> {
         let (prepared, columns) = match step {
+            Step::Role(statement) => return self.host.change_roles(&statement),
             Step::Run(prepared, columns) => (prepared, columns),
             Step::Set { name, value, local } => {
                 self.host.state.change_setting(&name, &value, local)?;

@@ -8,6 +8,7 @@ mod entry;
 mod executor;
 mod host;
 mod plans;
+mod role_statement;
 mod settings;
 mod shared_store;
 mod state;

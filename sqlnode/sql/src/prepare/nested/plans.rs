@@ -23,6 +23,7 @@ const RECENT_PLANS_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Clone)]
 pub(super) enum Step {
+    Role(Arc<Statement>),
     Run(Arc<Prepared>, Option<RecordFields>),
     Set { name: String, value: String, local: bool },
 }
@@ -97,7 +98,6 @@ fn check_allowed_in_routine(statement: &Statement) -> Result<()> {
         | Kind::Nothing(_)
         | Kind::SetConstraints { .. }
         | Kind::Unsupported(_) => Ok(()),
-        Kind::Role(_) => Err(SqlError::unsupported("CREATE, ALTER or DROP ROLE in a routine")),
         _ => {
             let verb = statement.text().split_whitespace().next().unwrap_or_default().to_uppercase();
             Err(SqlError::unsupported(format!("{verb:.20} in a routine")))
@@ -124,6 +124,9 @@ impl Planner<'_> {
             return Ok(Step::Set { name: name.clone(), value: join_setting_values(name, values), local: *local });
         }
         let statement = equivalent_statement(&statement).map_or(Ok(statement), |query| parse_one(&query))?;
+        if matches!(statement.kind(), StatementKind::Role(_)) {
+            return Ok(Step::Role(Arc::new(statement)));
+        }
         check_allowed_in_routine(&statement)?;
         let prepared = prepare_with_catalog(&statement, Arc::clone(&self.catalog), &self.session, &[], Some(variables));
         let prepared = Arc::new(prepared.or_else(|error| depend_on_whole_catalog(self.store).and(Err(error)))?);
