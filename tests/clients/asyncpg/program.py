@@ -14,6 +14,7 @@ from decimal import Decimal
 import asyncpg
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
+import features
 from steps import end, equal, restart_the_node, step, version
 
 SAMPLE = {
@@ -198,6 +199,8 @@ async def main():
 
         await asyncio.gather(*(retrying(pool, count) for _ in range(8)))
         equal(await pool.fetchval("SELECT visits FROM reefs WHERE name = 'south'"), 15)
+
+    await features.run()
 
     with step("restart"):
         restart_the_node()

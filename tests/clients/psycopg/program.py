@@ -17,6 +17,7 @@ from psycopg.types.json import Jsonb
 from psycopg_pool import ConnectionPool
 
 sys.path.insert(0, str(pathlib.Path(__file__).parent.parent))
+import features
 from steps import end, equal, restart_the_node, step, version
 
 # Where it connects and how stands in libpq's variables: PGHOST, PGSSLMODE and so on. Behind a pooler that gives each
@@ -205,6 +206,9 @@ with step("conflict"):
     equal(retrying(pool, visit), 2)
     with pool.connection() as connection:
         equal(connection.execute("SELECT visits FROM reefs WHERE name = 'north'").fetchone()[0], 12)
+
+if not os.environ.get("POOLER"):
+    features.run()
 
 with step("restart"):
     restart_the_node()

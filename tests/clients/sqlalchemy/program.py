@@ -23,6 +23,7 @@ from sqlalchemy.orm import Session, joinedload, selectinload
 
 here = pathlib.Path(__file__).parent
 sys.path.insert(0, str(here.parent))
+import features
 from models import Reef, Sample, Sighting
 from steps import end, equal, restart_the_node, sqlstate, step, version
 
@@ -201,6 +202,8 @@ async def with_asyncpg():
 
 with step("asyncpg"):
     asyncio.run(with_asyncpg())
+
+features.run(engine)
 
 with step("restart"):
     restart_the_node()
