@@ -13,6 +13,8 @@ use rockpool_sql::{SequenceBlock, SequenceRequest, SequenceValues};
 
 use super::{Database, DbError};
 
+/// A node's first allocations from a sequence take only what is needed, so that a little-used one has no gaps.
+const EXACT_ALLOCATIONS: u32 = 32;
 /// Initial number of sequence values allocated at once.
 const BLOCK_SIZE_INITIAL: u32 = 32;
 /// Maximum sequence values allocated at once, unless a single statement needs more.
@@ -35,6 +37,8 @@ struct Block {
     left: SequenceBlock,
     size: u32,
     taken_at: Instant,
+    /// The number of blocks that this node has taken from the sequence.
+    allocations: u32,
 }
 
 impl SequenceCache {
@@ -51,15 +55,18 @@ impl SequenceCache {
     /// Returns the size of the next block to allocate.
     fn next_block_size(&self, key: (u32, u64)) -> u32 {
         match self.blocks.lock().get(&key) {
+            None => 1,
+            Some(block) if block.allocations < EXACT_ALLOCATIONS => 1,
             Some(block) if block.taken_at.elapsed() < BLOCK_GROWTH_WINDOW => {
-                block.size.saturating_mul(2).min(BLOCK_SIZE_MAX)
+                block.size.saturating_mul(2).clamp(BLOCK_SIZE_INITIAL, BLOCK_SIZE_MAX)
             }
             _ => BLOCK_SIZE_INITIAL,
         }
     }
 
-    fn store_block(&self, key: (u32, u64), block: Block) {
+    fn store_block(&self, key: (u32, u64), left: SequenceBlock, size: u32) {
         let mut blocks = self.blocks.lock();
+        let allocations = blocks.get(&key).map_or(0, |block| block.allocations).saturating_add(1);
         // Drop this sequence's earlier blocks, including those from before it was reset.
         blocks.retain(|other, _| other.0 != key.0);
         if blocks.len() >= CACHED_SEQUENCES_MAX
@@ -67,7 +74,7 @@ impl SequenceCache {
         {
             blocks.remove(&oldest);
         }
-        blocks.insert(key, block);
+        blocks.insert(key, Block { left, size, taken_at: Instant::now(), allocations });
     }
 }
 
@@ -104,7 +111,7 @@ impl Database {
         };
         let Some(mut left) = taken? else { return Ok(false) };
         numbers.give(wanted, left.split(missing));
-        held.store_block(key, Block { left, size: size.min(BLOCK_SIZE_MAX), taken_at: Instant::now() });
+        held.store_block(key, left, size.min(BLOCK_SIZE_MAX));
         Ok(true)
     }
 
