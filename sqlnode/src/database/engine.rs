@@ -74,7 +74,9 @@ Transaction { store, owner: None, past: None }
             CommitStep::Nothing => Ok(None),
             CommitStep::ReleaseLocks => Box::pin(self.request_locks_from_leader(engine)).await.map(|_| None),
             CommitStep::Write => {
-self.store.check_reservations()?;
+if let Some(conflict) = self.store.check_reservations()? {
+                    return Err(conflict.into());
+                }
                 let releases_locks = self.store.holds_locks();
                 let committed = engine.commit(self.store.into_transaction()).await.map_err(database_error)?;
                 self.owner.filter(|_| releases_locks).into_iter().for_each(LockOwner::committed);

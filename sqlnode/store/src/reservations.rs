@@ -102,9 +102,9 @@ impl Reservations {
         self.find(snapshot, |it| uses_table(it, &table), |it| it.exclusive.contains(stored_key))
     }
 
-    /// Fails if a transaction writes a reserved key. Otherwise its commit fails if there are newer reservations in its
+    /// Returns the holder of a reserved key that a transaction writes. Its commit fails on newer reservations in its
     /// tables. A schema change must not even have read a prepared write, since the new row might violate it.
-    pub(crate) fn check_commit(&self, transaction: &mut Transaction) -> Result<()> {
+    pub(crate) fn check_commit(&self, transaction: &mut Transaction) -> Result<Option<&PreparedTransaction>> {
         self.written_tables.iter().for_each(|(database, table)| transaction.note_read(&guard_key(*database, *table)));
         if self.changes_schema {
             transaction.note_read(LIST_KEY);
@@ -113,15 +113,15 @@ impl Reservations {
             self.changes_schema || self.written_tables.iter().any(|table| uses_table(it, table))
         };
         let Some((first, _)) = self.entries(transaction)?.into_iter().flatten().find(|(it, _)| is_candidate(it)) else {
-            return Ok(());
+            return Ok(None);
         };
         if transaction.is_spilled() {
-            return Err(reserved_error(first).into());
+            return Ok(Some(first));
         }
         let copy = transaction.fork();
         let (used, _) = into_sets(std::mem::replace(transaction, copy));
         add_to_read_set(&used, transaction);
         let conflicts = |it: &Reservation| it.is_written_by(&used) || (self.changes_schema && used.is_written_by(it));
-        self.find(transaction, is_candidate, conflicts)?.map_or(Ok(()), |holder| Err(reserved_error(holder).into()))
+        self.find(transaction, is_candidate, conflicts)
     }
 }

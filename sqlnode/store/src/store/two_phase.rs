@@ -6,7 +6,7 @@ use rockpool_sql::two_phase::{
     LIST_KEY, PreparedRecord, PreparedTransaction, Reservation, Writes, check_may_finish, decode_writes,
 };
 use rockpool_sql::{Caches, SessionInfo, table_key_range, table_lock_mode, table_of_key};
-use rockpool_types::{DatabaseId, Result, RowLockStrength, Savepoint, SqlError, Store};
+use rockpool_types::{DatabaseId, Result, RowLockStrength, Savepoint, SqlError, Store, StoreError};
 
 use super::EngineStore;
 use crate::convert::store_error;
@@ -23,9 +23,9 @@ pub struct Preparation {
 }
 
 impl EngineStore {
-    /// Fails if the transaction conflicts with a prepared one. Call this last before [`Self::into_transaction`].
-    pub fn check_reservations(&mut self) -> Result<()> {
-        self.reservations.check_commit(&mut self.inner)
+    /// Returns a conflict with a prepared transaction, which forbids the commit. Call this last before [`Self::into_transaction`].
+    pub fn check_reservations(&mut self) -> Result<Option<StoreError>> {
+        Ok(self.reservations.check_commit(&mut self.inner)?.map(reserved_error))
     }
 
     /// Returns true if the cluster has ever prepared a transaction.
