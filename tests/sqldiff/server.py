@@ -11,7 +11,7 @@ from .statement import Statement
 
 FIRST_USER_OID = 16384
 SESSION_SETUP = "SET search_path = sqldiff; SET timezone = 'UTC'; SET datestyle = 'ISO, MDY'; SET statement_timeout = '20s'"
-TEMPORARY_TABLES = "SELECT relname FROM pg_class WHERE relnamespace = pg_my_temp_schema() AND relkind IN ('r', 'p')"
+TEMPORARY_TABLES = "SELECT relname FROM pg_class WHERE relpersistence = 't' AND relkind = 'r'"
 ROLES = ["sqldiff_a", "sqldiff_b"]
 NOTIFICATION_WAIT_SECONDS = 10
 
