@@ -5,9 +5,8 @@
 
 use rockpool_types::{SqlError, SqlState};
 use sqlparser::parser::ParserError;
-use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer, TokenizerError};
+use sqlparser::tokenizer::{Location, Token, TokenWithSpan, TokenizerError};
 
-use super::dialect::RockpoolDialect;
 use super::{PARSE_DEPTH_MAX, Source};
 
 /// Maximum number of characters of SQL text quoted in an error.
@@ -33,7 +32,7 @@ fn syntax_error_at_end(source: &Source) -> SqlError {
 
 /// Returns the source text of the token that starts at this location.
 fn token_at(location: Location, source: &Source) -> Option<String> {
-    let tokens = Tokenizer::new(&RockpoolDialect, source.text()).tokenize_with_location().ok()?;
+    let tokens = source.tokens(0).ok()?;
     let place = |token: &TokenWithSpan| (token.span.start.line, token.span.start.column);
     let at = tokens.binary_search_by_key(&(location.line, location.column), place).ok()?;
     let token = tokens.get(at)?;

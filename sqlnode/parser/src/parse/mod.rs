@@ -18,6 +18,7 @@ mod database;
 mod definition;
 mod dialect;
 mod errors;
+mod escapes;
 mod fingerprint;
 mod kind;
 mod partitions;
@@ -31,6 +32,7 @@ mod size_estimate;
 mod system_time;
 mod trigger;
 mod user_type;
+mod value_syntax;
 pub mod view_text;
 
 use std::ops::Range;
@@ -108,6 +110,24 @@ impl Source {
             }
         }
         Source(Arc::new(IndexedText { sql: sql.to_owned(), lines, marks, chars }), Arc::default())
+    }
+
+    /// Splits the text into tokens, of which about `count` are expected.
+    fn tokens(&self, count: usize) -> Result<Vec<TokenWithSpan>> {
+        let (escaped, mut tokens) = (escapes::find_escaped(self.text())?, Vec::with_capacity(count));
+        let masked = (!escaped.is_empty()).then(|| escapes::mask(self.text(), &escaped));
+        // A continued string can hide tokens from an estimate of the original text.
+        masked.as_deref().map(size_estimate::estimate_token_memory).transpose()?;
+        Tokenizer::new(&RockpoolDialect, masked.as_deref().unwrap_or(self.text()))
+            .tokenize_with_location_into_buf(&mut tokens)
+            .map_err(|error| errors::token_error(&error, self))?;
+        let mut masks = tokens.iter_mut().filter(|it| matches!(it.token, Token::EscapedStringLiteral(_)));
+        for (range, token) in escaped {
+            let mask = masks.find(|it| (self.byte_offset(it.span.start)..self.byte_offset(it.span.end)) == range);
+            mask.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "syntax error before an escaped string"))?.token =
+                token;
+        }
+        Ok(tokens)
     }
 
     /// Converts a parser location to a 1-based character offset. Returns `None` for an unknown location.
@@ -246,14 +266,11 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
     let (count, bytes_of_tokens) = size_estimate::estimate_token_memory(sql)?;
     let mut held = memory.hold(bytes_of_tokens)?;
     let mut source = Source::new(sql);
-    let mut tokens = Vec::with_capacity(count);
-    Tokenizer::new(&RockpoolDialect, sql)
-        .tokenize_with_location_into_buf(&mut tokens)
-        .map_err(|error| errors::token_error(&error, &source))?;
+    let tokens = source.tokens(count)?;
     check_operator_chain_depth(&tokens, &source)?;
     let bytes = size_estimate::estimate_tree_memory(sql, &tokens)?;
     held.resize(bytes_of_tokens + bytes)?;
-    let (mut tokens, extracted) = rewrite_tokens(tokens, &source)?;
+    let (mut tokens, extracted) = rewrite_tokens(value_syntax::respell_values(tokens), &source)?;
     source.1 = Arc::new(extracted);
     let system_times = system_time::extract_system_times(&mut tokens, |location| source.char_position(location))?;
     let users = users_as_roles(&mut tokens);
@@ -386,8 +403,7 @@ pub fn parse_one(sql: &str) -> Result<Statement> {
 /// Splits a text into its tokens as written, without whitespace and comments, each with its range of bytes.
 pub fn tokenize(sql: &str) -> Result<Vec<(Token, Range<usize>)>> {
     let source = Source::new(sql);
-    let tokens = Tokenizer::new(&RockpoolDialect, sql).tokenize_with_location();
-    let tokens = tokens.map_err(|error| errors::token_error(&error, &source))?.into_iter();
+    let tokens = source.tokens(0)?.into_iter();
     let place = |it: TokenWithSpan| (it.token, source.byte_offset(it.span.start)..source.byte_offset(it.span.end));
     Ok(tokens.filter(|token| !matches!(token.token, Token::Whitespace(_))).map(place).collect())
 }
@@ -395,11 +411,9 @@ pub fn tokenize(sql: &str) -> Result<Vec<(Token, Range<usize>)>> {
 /// Parses the type of a PL/pgSQL variable.
 pub fn parse_type_name(sql: &str) -> Result<TypeSyntax> {
     let source = Source::new(sql);
-    let tokens = Tokenizer::new(&RockpoolDialect, sql)
-        .tokenize_with_location()
-        .map_err(|error| errors::token_error(&error, &source))?;
+    let tokens = source.tokens(0)?;
     check_operator_chain_depth(&tokens, &source)?;
-    let (tokens, _) = rewrite_tokens(tokens, &source)?;
+    let (tokens, _) = rewrite_tokens(value_syntax::respell_values(tokens), &source)?;
     let mut parser =
         Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX).with_tokens_with_locations(tokens);
     routine::parse_type(&mut parser)
@@ -410,10 +424,8 @@ pub fn parse_type_name(sql: &str) -> Result<TypeSyntax> {
 /// Parses a standalone expression, such as a deparsed default or check.
 pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
     let source = Source::new(sql);
-    let tokens = Tokenizer::new(&RockpoolDialect, sql)
-        .tokenize_with_location()
-        .map_err(|error| errors::token_error(&error, &source))?;
-    let (tokens, _) = rewrite_tokens(tokens, &source)?;
+    let tokens = source.tokens(0)?;
+    let (tokens, _) = rewrite_tokens(value_syntax::respell_values(tokens), &source)?;
     let parser = Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX);
     parser.with_tokens_with_locations(tokens).parse_expr().map_err(|error| syntax_error(error, &source))
 }
