@@ -298,6 +298,13 @@ pub trait Settings {
     fn notify(&self, _channel: &str, _payload: &str) -> Result<()> {
         Err(crate::error::SqlError::unsupported("pg_notify outside of a session"))
     }
+    /// Returns the state of the generator that `setseed` has started, if it was called.
+    fn random_state(&self) -> Option<[u64; 2]> {
+        None
+    }
+    fn set_random_state(&self, _state: [u64; 2]) -> Result<()> {
+        Err(SqlError::unsupported("setseed outside of a session"))
+    }
     /// Returns the channels that the session listens on.
     fn channels(&self) -> Vec<String> {
         Vec::new()

@@ -46,7 +46,7 @@ pub use datum::{
     decode_from_client, decode_text, encode_binary, encode_for_client, encode_text, find_cast, interval,
     is_immutable_cast, name_parts, quote_identifier, time_zone_of_offset, time_zone_setting,
 };
-pub use datum::{CompositeFields, DerivedType, EnumLabels, TypeKind, check_record_cast};
+pub use datum::{BaseType, CompositeFields, DerivedType, EnumLabels, TypeKind, check_record_cast};
 pub use error::{ErrorClass, ErrorFields, Result, SqlError, SqlState};
 pub use locks::{AdvisoryLockInfo, AdvisoryLocks, LockKey, LockMode, LockScope, RowLockInfo};
 pub use store::{

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_plan::{AggregateCall, Expr, FunctionCall, Intrinsic, Position, SequenceCall, SortKey, SubqueryKind};
 use rockpool_types::func::{FunctionKind, Signature, all_functions, function_exists, function_kind, resolve_function};
-use rockpool_types::{CastContext, INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type};
+use rockpool_types::{CastContext, INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value, can_cast};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
@@ -42,6 +42,16 @@ pub(super) struct CallParts<'a> {
     pub(super) distinct: bool,
     pub(super) order: &'a [ast::OrderByExpr],
     pub(super) filter: Option<&'a ast::Expr>,
+}
+
+const CURRENT_TIME: &str = "_current_time";
+
+/// Turns `CURRENT_TIME` into `LOCALTIME`, and returns whether it was that. Earlier releases gave it the type `time`,
+/// so it still goes where only that type does.
+pub(super) fn drop_zone_of_current_time(expr: &mut Expr) -> bool {
+    let Expr::Call { function, .. } = expr else { return false };
+    function.name == CURRENT_TIME
+        && resolve_function("localtime", &function.arguments).map(|local| *function = local.into()).is_ok()
 }
 
 /// The name that the parser gives an argument marked VARIADIC.
@@ -125,10 +135,12 @@ impl Binder<'_> {
             }
         }
         call.narrow_routines();
-        if call.named.is_empty() || !call.routines.is_empty() || parameter_names(&call.name).is_some() {
-            Ok(call)
-        } else {
-            refuse("a named argument")
+        match call.named.first() {
+            Some((name, _)) if call.routines.is_empty() && parameter_names(&call.name).is_none() => {
+                let message = format!("function {}({name} => ...) does not exist", call.name);
+                Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(pos.get()))
+            }
+            _ => Ok(call),
         }
     }
 
@@ -263,6 +275,24 @@ impl Binder<'_> {
                 rockpool_types::func::resolve_operator("<", Some(&ty), &ty).map_err(|error| error.at(pos.get()))?;
                 self.apply_collation(Expr::Extreme(name == "greatest", list, ty), None)
             }
+            // A view is stored as text, and one from an earlier release has a column of type `time`.
+            ("current_time", _)
+                if self.session.require_version(7, name).is_ok()
+                    && !self.views.is_expanding()
+                    && !self.views.is_defining() =>
+            {
+                self.resolve_call(CURRENT_TIME, bound, &positions, pos)
+            }
+            ("pg_typeof", 1) if matches!(bound[0], Expr::Constant(_, Type::Unknown)) => {
+                Ok(Expr::Constant(Value::Oid(Type::Unknown.oid()), Type::Regtype))
+            }
+            // Unlike `substring`, `substr` takes no pattern.
+            ("substring", 2..)
+                if matches!(whole, ast::Expr::Substring { shorthand: true, .. }) && bound[1].ty() == Type::Unknown =>
+            {
+                bound[1] = self.coerce(bound[1].clone(), &Type::Int4, CastContext::Implicit, positions[1])?;
+                self.resolve_call(name, bound, &positions, pos)
+            }
             ("pg_collation_for", 1) => self.bind_collation_for(&bound[0]),
             ("nullif", 2) => {
                 let (right, left) = (bound.pop(), bound.pop());
@@ -286,24 +316,32 @@ impl Binder<'_> {
     pub(super) fn resolve_call(
         &mut self,
         name: &str,
-        args: Vec<Expr>,
+        mut args: Vec<Expr>,
         positions: &[Position],
         pos: Position,
     ) -> Result<Expr> {
         let types: Vec<Type> = args.iter().map(Expr::ty).collect();
-        // A one-argument call to a type name is a cast, unless a function has that name.
-        if let ([_], false) = (types.as_slice(), function_exists(name))
-            && let Some(ty) = Type::all().find(|ty| ty.internal_name() == name && *ty != Type::Unknown)
-        {
-            let arg = args
-                .into_iter()
-                .next()
-                .ok_or_else(|| SqlError::internal("function-style cast is missing its argument"))?;
-            return self.coerce(arg, &ty, CastContext::Explicit, pos);
-        }
-        let function = resolve_function(name, &types).map_err(|error| error.at(pos.get()))?;
+        let function = match resolve_function(name, &types) {
+            Ok(function) => function,
+            Err(_) if args.iter_mut().any(drop_zone_of_current_time) => {
+                return self.resolve_call(name, args, positions, pos);
+            }
+            Err(error) => {
+                // A one-argument call to a type name is a cast, unless it fits a function of that name.
+                let ty = self
+                    .type_named(name)
+                    .filter(|to| matches!(&types[..], [from] if can_cast(from, to, CastContext::Explicit)));
+                let (ty, arg) = ty.zip(args.pop()).ok_or_else(|| error.at(pos.get()))?;
+                return self.coerce(arg, &ty, CastContext::Explicit, pos);
+            }
+        };
         let args = self.coerce_args(args, &function.arguments, positions, pos)?;
         self.apply_collation(check_result_of(name, Expr::Call { function: function.into(), args, position: pos }), None)
+    }
+
+    fn type_named(&mut self, name: &str) -> Option<Type> {
+        let name = ast::ObjectName::from(vec![ast::Ident::with_quote('"', name)]);
+        self.bind_type(&ast::DataType::Custom(name, vec![])).ok().filter(|ty| ty.fields().is_none())
     }
 
     pub(super) fn coerce_args(
@@ -331,7 +369,7 @@ impl Binder<'_> {
         pos: Position,
     ) -> Result<(Vec<Expr>, Type)> {
         let types: Vec<Type> = args.iter().map(Expr::ty).collect();
-        let ty = self.common_type_at(&types, what, pos)?;
+        let ty = with_common_length(self.common_type_at(&types, what, pos)?, &args);
         let mut list = Vec::new();
         for (arg, pos) in args.into_iter().zip(positions) {
             list.push(self.coerce(arg, &ty, CastContext::Implicit, *pos)?);
@@ -409,8 +447,12 @@ impl Binder<'_> {
         let alike = |other: &AggregateCall| {
             other.function.is_same_overload(&bound.function)
                 && other.distinct == bound.distinct
-                && other.order.is_empty()
-                && bound.order.is_empty()
+                && other.order.len() == bound.order.len()
+                && other.order.iter().zip(&bound.order).all(|(a, b)| {
+                    (a.descending, a.nulls_first) == (b.descending, b.nulls_first)
+                        && a.expr.is_structurally_equal(&b.expr)
+                        && !a.expr.is_volatile()
+                })
                 && other.args.len() == bound.args.len()
                 && other.args.iter().zip(&bound.args).all(|(a, b)| a.is_structurally_equal(b))
                 && match (&other.filter, &bound.filter) {
@@ -500,7 +542,7 @@ impl Binder<'_> {
         for key in call.order {
             let expr = self.bind_expr(&key.expr)?;
             let expr = self.default_to_text(expr)?;
-            if call.distinct && !args.iter().any(|arg| arg.uncollated().is_structurally_equal(expr.uncollated())) {
+            if call.distinct && !args.iter().any(|arg| as_written(arg).is_structurally_equal(as_written(&expr))) {
                 let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
                 return Err(
                     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(self.expr_position(&key.expr).get())
@@ -571,7 +613,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(pos.get()));
         }
         let args = self.coerce_args(args, &function.arguments, &positions, pos)?;
-        Ok(FunctionCall { function: function.into(), args, column: self.new_column_id() })
+        let column = self.new_column_id();
+        self.collate_row_source(FunctionCall { function: function.into(), args, column })
     }
 
     /// Builds a sort key from a bound expression and the `ASC`, `DESC`, `USING` and `NULLS ...` options.
@@ -590,12 +633,38 @@ impl Binder<'_> {
             Some(ast::OrderBySort::Using(operator)) => match name_parts(operator)?.last().map(String::as_str) {
                 Some("<") => false,
                 Some(">") => true,
+                Some(symbol @ ("~<~" | "~>~")) if ty.without_domain().is_text() => {
+                    let descending = symbol == "~>~";
+                    return Ok(SortKey {
+                        expr,
+                        descending,
+                        nulls_first: key.options.nulls_first.unwrap_or(descending),
+                    });
+                }
                 _ => return Err(self.unsupported_error("ORDER BY USING an operator other than < and >", &key.expr)),
             },
         };
         let expr = self.collated_sort_key(expr)?;
         Ok(SortKey { expr, descending, nulls_first: key.options.nulls_first.unwrap_or(descending) })
     }
+}
+
+/// Returns an argument without its collation and the cast to its parameter's type.
+fn as_written(argument: &Expr) -> &Expr {
+    match argument.uncollated() {
+        Expr::Cast { expr, context: CastContext::Implicit, .. } => expr.uncollated(),
+        other => other,
+    }
+}
+
+/// Gives `bpchar` the length of the `char(n)` values that it is the common type of, if all others are NULL. Their
+/// padding would be lost without it.
+pub(super) fn with_common_length<'e>(common: Type, values: impl IntoIterator<Item = &'e Expr>) -> Type {
+    let mut types = values.into_iter().filter(|it| !matches!(it, Expr::Constant(Value::Null, _))).map(Expr::ty);
+    types
+        .next()
+        .filter(|first| common == Type::Char(None) && first.same_base(&common) && types.all(|ty| ty == *first))
+        .unwrap_or(common)
 }
 
 /// Turns each argument of the form `t.*` into an expression.

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use rockpool_catalog::{Catalog, Collation, DEFAULT_COLLATION_OID, FIRST_USER_OID, Table, TableColumn};
 use rockpool_parser::name::name_parts;
 use rockpool_plan::{
-    AggregateCall, COLLATE_FUNCTION, COLLATED_PREFIX, ColumnId, CompareOp, Expr, Intrinsic, OutputColumn, Plan,
-    Position, SortKey,
+    AggregateCall, COLLATE_FUNCTION, COLLATED_PREFIX, ColumnId, CompareOp, Expr, FunctionCall, Intrinsic, OutputColumn,
+    Plan, Position, SortKey,
 };
-use rockpool_types::func::resolve_function;
+use rockpool_types::func::{ResolvedFunction, resolve_function};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
@@ -297,7 +297,7 @@ impl<'a> Binder<'a> {
     }
 
     /// Applies the collation of `operands`, or else that of the operation's own operands, to an operation that has one.
-    pub(super) fn apply_collation(&self, operation: Expr, operands: Option<[&Expr; 2]>) -> Result<Expr> {
+    pub(super) fn apply_collation(&self, mut operation: Expr, operands: Option<[&Expr; 2]>) -> Result<Expr> {
         let name = match &operation {
             _ if !self.collations.is_used => return Ok(operation),
             Expr::Compare { op, .. } => op.symbol(),
@@ -318,13 +318,15 @@ impl<'a> Binder<'a> {
             _ => return Ok(operation),
         };
         let derivation = self.derive_all(operands.map_or_else(|| operation.children(), Vec::from));
-        let changes_case = matches!(name, "lower" | "upper");
-        let is_affected = changes_case || is_ordering(name) || matches!(operation, Expr::Extreme(..));
+        if let Expr::Call { function, args, .. } = &mut operation {
+            self.apply_letters(derivation, function, args)?;
+        }
+        let is_affected = is_ordering(name) || matches!(operation, Expr::Extreme(..));
         if !is_affected && !matches!(derivation, Derivation::Mismatch(..)) {
             return Ok(operation);
         }
         let collation = self.determined(derivation)?.and_then(|id| self.catalog.collation(id));
-        let Some(tag) = collation.filter(|it| it.is_icu || !changes_case).and_then(Collation::language_tag) else {
+        let Some(tag) = collation.and_then(Collation::language_tag) else {
             return Ok(operation);
         };
         match (CompareOp::parse(name), operation.children().as_slice()) {
@@ -334,6 +336,31 @@ impl<'a> Binder<'a> {
             }
             (_, args) => collated_call(name, &tag, &operation.ty(), args.iter().copied().cloned().collect()),
         }
+    }
+
+    /// Replaces a function that depends on letters or their case with its counterpart for the collation.
+    fn apply_letters(
+        &self,
+        derivation: Derivation,
+        function: &mut Arc<ResolvedFunction>,
+        args: &mut Vec<Expr>,
+    ) -> Result<()> {
+        if derivation == Derivation::Default || function.routine().is_some() {
+            return Ok(());
+        }
+        let types = [&[Type::Text], &function.arguments[..]].concat();
+        if let Ok(collated) = resolve_function(&format!("{COLLATED_PREFIX}{}", function.name), &types)
+            && let Some(locale) =
+                self.determined(derivation)?.and_then(|id| self.catalog.collation(id)?.letter_locale())
+        {
+            *function = collated.into();
+            args.insert(0, tag_constant(&locale));
+        }
+        Ok(())
+    }
+
+    pub(super) fn collate_row_source(&self, mut call: FunctionCall) -> Result<FunctionCall> {
+        self.apply_letters(self.derive_all(&call.args), &mut call.function, &mut call.args).map(|()| call)
     }
 
     pub(super) fn collate_aggregate(&self, mut call: AggregateCall) -> Result<AggregateCall> {

@@ -163,6 +163,10 @@ impl Binder<'_> {
         root: &ast::Expr,
         whole: &ast::Expr,
     ) -> Result<Expr> {
+        if array.ty().base_type() == Some(rockpool_types::BaseType::Point) {
+            let coordinates = self.resolve_scalar_function("_point_coordinates", vec![array], Position::default())?;
+            return self.apply_subscripts(coordinates, chain, root, whole);
+        }
         if array.ty().element().is_some() && chain.len() > ARRAY_DIMENSIONS_MAX {
             return Err(too_many_dimensions(chain.len()).at(self.expr_position(whole).get()));
         }

@@ -41,7 +41,8 @@ impl Binder<'_> {
         };
         let types: Vec<Type> =
             [otherwise.ty()].into_iter().chain(branches.iter().map(|(_, then, _)| then.ty())).collect();
-        let ty = self.common_type_at(&types, "CASE", pos)?;
+        let results = branches.iter().map(|(_, then, _)| then).chain([&otherwise]);
+        let ty = super::call::with_common_length(self.common_type_at(&types, "CASE", pos)?, results);
         let otherwise = Box::new(self.coerce(otherwise, &ty, CastContext::Implicit, pos)?);
         let mut bound = Vec::new();
         for (when, then, pos) in branches {

@@ -6,8 +6,9 @@ use rockpool_types::func::resolve_operator;
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value, common_type};
 use sqlparser::ast::{self, BinaryOperator, Spanned, UnaryOperator, Value as Literal};
 
+use super::call::drop_zone_of_current_time;
 use super::composite::single_column_type;
-use super::types::{parse_qualified_interval, with_fraction_digits};
+use super::types::{cast_only_type, parse_qualified_interval, with_fraction_digits};
 use super::{Aggregates, Binder, position_of};
 
 impl Binder<'_> {
@@ -97,7 +98,8 @@ impl Binder<'_> {
             Ast::AnyOp { left, compare_op, right, .. } => self.bind_any_all(left, compare_op, right, false, ast),
             Ast::AllOp { left, compare_op, right } => self.bind_any_all(left, compare_op, right, true, ast),
             Ast::Cast { kind: ast::CastKind::Cast | ast::CastKind::DoubleColon, expr, data_type, format: None } => {
-                let ty = self.bind_type(data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
+                let ty = self.bind_type(data_type).or_else(|error| cast_only_type(data_type).ok_or(error));
+                let ty = ty.map_err(|error| error.at(self.expr_position(ast).get()))?;
                 let position = self.expr_position(expr);
                 let value = self.bind_with_type_hint(expr, Some(&ty))?;
                 self.reject_ctid_operand(expr)?;
@@ -359,13 +361,17 @@ impl Binder<'_> {
     pub(super) fn resolve_binary_operator(
         &mut self,
         symbol: &str,
-        left: (Expr, Position),
-        right: (Expr, Position),
+        mut left: (Expr, Position),
+        mut right: (Expr, Position),
     ) -> Result<Expr> {
         let position = if left.1.get().is_some() { left.1 } else { right.1 };
         self.check_record_types_match(&left.0, &right.0).map_err(|error| error.at(position.get()))?;
-        let function =
-            resolve_operator(symbol, Some(&left.0.ty()), &right.0.ty()).map_err(|error| error.at(position.get()))?;
+        let function = match resolve_operator(symbol, Some(&left.0.ty()), &right.0.ty()) {
+            Err(_) if [&mut left.0, &mut right.0].into_iter().any(drop_zone_of_current_time) => {
+                return self.resolve_binary_operator(symbol, left, right);
+            }
+            found => found.map_err(|error| error.at(position.get()))?,
+        };
         let [left_ty, right_ty] = function.arguments.as_slice() else {
             return Err(SqlError::internal(format!("operator {symbol} does not take two operands")));
         };

@@ -441,7 +441,7 @@ impl<'a> Binder<'a> {
                 // A parameter gets the base type. A modifier such as a length is applied by casting its value.
                 let plain = to.base();
                 // Object names (`regclass` and similar types) are resolved at execution time, so the parameter is text.
-                if to.is_oid() && *to != Type::Oid {
+                if (to.is_oid() && *to != Type::Oid) || to.base_type() == Some(rockpool_types::BaseType::Regrole) {
                     self.params[number] = Type::Text;
                     let expr = Box::new(Expr::Param(number, Type::Text));
                     return Ok(Expr::Cast { expr, to: to.clone(), context: CastContext::Explicit, position });

@@ -8,9 +8,10 @@ use super::Binder;
 use super::call::CallParts;
 
 /// The functions whose parameters have names.
-const PARAMETER_NAMES: [(&str, &[&str]); 8] = [
+const PARAMETER_NAMES: [(&str, &[&str]); 9] = [
     ("jsonb_insert", &["jsonb_in", "path", "replacement", "insert_after"]),
     ("jsonb_set", &["jsonb_in", "path", "replacement", "create_if_missing"]),
+    ("jsonb_set_lax", &["jsonb_in", "path", "replacement", "create_if_missing", "null_value_treatment"]),
     ("make_date", &["year", "month", "day"]),
     ("make_interval", &["years", "months", "weeks", "days", "hours", "mins", "secs"]),
     ("make_time", &["hour", "min", "sec"]),
@@ -30,6 +31,7 @@ pub(super) fn parameter_names(function: &str) -> Option<&'static [&'static str]>
 fn default_argument(function: &str, parameter: &str) -> Option<Expr> {
     match (function, parameter) {
         ("make_interval", _) => Some(Expr::Constant(Value::Int4(0), Type::Int4)),
+        (_, "create_if_missing") => Some(Expr::boolean(true)),
         (_, "vars") => Some(Expr::Constant(Value::text("{}"), Type::Unknown)),
         _ => None,
     }

@@ -80,12 +80,12 @@ impl Binder<'_> {
     ) -> Result<Option<Expr>> {
         let [key] = order.as_slice() else { return Ok(None) };
         let converts = |from: &Type, to: &Type| *from == Type::Unknown || can_cast(from, to, CastContext::Implicit);
-        let element = match (&op, key.expr.uncollated().ty().without_domain().base()) {
+        let element = match (&op, key.expr.uncollated().ty().without_domain().clone()) {
             (Intrinsic::PercentileCont, ty) if converts(&ty, &Type::Float8) => Type::Float8,
             (Intrinsic::PercentileCont, ty) if converts(&ty, &Type::Interval(None)) => Type::Interval(None),
             (Intrinsic::PercentileCont, _) => return Ok(None),
-            (_, Type::Array(_)) => return Err(SqlError::unsupported(format!("{} of arrays", op.name())).at(pos.get())),
-            (_, ty) => ty,
+            (_, ty @ Type::Char(_)) => ty,
+            (_, ty) => ty.base(),
         };
         let (mut args, mut ty) = (Vec::new(), element.clone());
         if direct.len() != usize::from(!matches!(op, Intrinsic::Mode)) {
@@ -94,6 +94,10 @@ impl Binder<'_> {
         for fraction in direct {
             let mut wanted = Type::Float8;
             if fraction.ty().element().is_some() {
+                if ty.element().is_some() {
+                    let message = format!("could not find array type for data type {ty}");
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(pos.get()));
+                }
                 (wanted, ty) = (Type::array_of(wanted), Type::array_of(ty));
             }
             if !converts(&fraction.ty(), &wanted) {
@@ -103,6 +107,11 @@ impl Binder<'_> {
         }
         let value = self.coerce(key.expr.uncollated().clone(), &element, CastContext::Implicit, pos)?;
         let filter = Expr::And(filter.into_iter().chain([is_not_null(value.clone())]).collect());
+        if element.element().is_some() {
+            // `array_agg` would stack arrays, so each is collected as the only field of a row.
+            args.insert(0, self.collect_sorted(Expr::Record(vec![value], None), order, Some(filter), pos)?);
+            return Ok(Some(Expr::intrinsic(Intrinsic::Field(0), vec![Expr::intrinsic(op, args, Type::Record)], ty)));
+        }
         args.insert(0, self.collect_sorted(value, order, Some(filter), pos)?);
         Ok(Some(Expr::intrinsic(op, args, ty)))
     }

@@ -2,7 +2,7 @@
 
 use rockpool_parser::name::name_parts;
 use rockpool_types::interval::{FieldRange, parse_interval_within};
-use rockpool_types::{Interval, Result, SqlError, SqlState, Type};
+use rockpool_types::{BaseType, Interval, Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, TimezoneInfo};
 
 /// Maximum precision of `numeric`, in digits.
@@ -90,6 +90,10 @@ pub fn bind_type(ty: &DataType) -> Result<Type> {
         DataType::Double(ExactNumberInfo::None) | DataType::Float(ExactNumberInfo::None) => Type::Float8,
         DataType::Float(ExactNumberInfo::Precision(bits)) if (1..=24).contains(bits) => Type::Float4,
         DataType::Float(ExactNumberInfo::Precision(bits)) if (25..=53).contains(bits) => Type::Float8,
+        DataType::Float(ExactNumberInfo::Precision(_)) => {
+            let message = "precision for type float must be between 1 and 53 bits";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
         DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => bind_numeric_type(info)?,
         DataType::Text => Type::Text,
         DataType::Varchar(given) | DataType::CharacterVarying(given) | DataType::CharVarying(given) => {
@@ -123,6 +127,7 @@ pub fn bind_type(ty: &DataType) -> Result<Type> {
         DataType::JSONB => Type::Jsonb,
         DataType::TsVector => Type::Tsvector,
         DataType::TsQuery => Type::Tsquery,
+        DataType::GeometricType(ast::GeometricTypeKind::Point) => BaseType::Point.ty().clone(),
         DataType::Regclass => Type::Regclass,
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(element, _)
@@ -134,7 +139,19 @@ pub fn bind_type(ty: &DataType) -> Result<Type> {
     })
 }
 
+/// Resolves the pseudo-types that a cast may name, but a column may not.
+pub(super) fn cast_only_type(written: &DataType) -> Option<Type> {
+    let DataType::Custom(name, modifiers) = written else { return None };
+    Type::by_name(&name_parts(name).ok()?.join("."))
+        .filter(|ty| modifiers.is_empty() && matches!(ty, Type::Record | Type::Void))
+}
+
 fn unknown_type_error(name: &str) -> SqlError {
+    const UNSUPPORTED: &str = "box cid circle line lseg path pg_snapshot polygon regcollation regoper regoperator tid \
+        txid_snapshot xid xid8 xml";
+    if UNSUPPORTED.split(' ').any(|known| known == name) {
+        return SqlError::unsupported(format!("the type {name}"));
+    }
     SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))
 }
 
@@ -144,13 +161,8 @@ fn bind_custom_type(parts: &[String], modifiers: &[String]) -> Result<Type> {
         [schema, name] if schema == rockpool_types::PG_CATALOG => name,
         _ => return Err(unknown_type_error(&parts.join("."))),
     };
-    if let ("bpchar", [length]) = (name.as_str(), modifiers)
-        && let Ok(length) = length.parse()
-    {
-        return bind_type(&DataType::Char(Some(CharacterLength::IntegerLength { length, unit: None })));
-    }
     if !modifiers.is_empty() {
-        return Err(SqlError::unsupported(format!("a modifier of type {name}")));
+        return with_modifiers(&bind_custom_type(parts, &[])?, modifiers);
     }
     Ok(match name.as_str() {
         "name" => Type::Name,
@@ -161,12 +173,25 @@ fn bind_custom_type(parts: &[String], modifiers: &[String]) -> Result<Type> {
         "timestamptz" => Type::Timestamptz(None),
         "bpchar" => Type::Char(None),
         "char" => Type::CharByte,
+        "nchar" => Type::Char(Some(1)),
         "string" => return Err(unknown_type_error(name)),
         other => match other.strip_prefix('_') {
             Some(element) => Type::array_of(by_internal_name(element)?),
             None => by_internal_name(other)?,
         },
     })
+}
+
+/// Applies modifiers to a type that is written with its name in the catalog, as in `pg_catalog.numeric(4, 1)`.
+fn with_modifiers(ty: &Type, modifiers: &[String]) -> Result<Type> {
+    if ty.with_typmod(5) == ty.base() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("type modifier is not allowed for type \"{}\"", ty.internal_name()),
+        ));
+    }
+    Type::by_name(&format!("{}({})", ty.internal_name(), modifiers.join(",")))
+        .ok_or_else(|| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("invalid modifier for type {ty}")))
 }
 
 fn by_internal_name(name: &str) -> Result<Type> {

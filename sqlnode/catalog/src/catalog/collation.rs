@@ -38,7 +38,7 @@ static BUILT_IN: LazyLock<BTreeMap<u32, Collation>> = LazyLock::new(|| {
     for (id, name) in
         [(DEFAULT_COLLATION_OID, "default"), (950, "C"), (951, "POSIX"), (12_340, "ucs_basic"), (12_341, "C.utf8")]
     {
-        add(id, name, false, "C");
+        add(id, name, false, if matches!(name, "default" | "C.utf8") { "C.utf8" } else { "C" });
     }
     for (at, tag) in (0..).zip(include_str!("locales").lines().skip(1).flat_map(str::split_whitespace)) {
         let [plain, encoded, icu] = FIRST_LOCALE_OIDS.map(|first| first + at);
@@ -64,6 +64,15 @@ impl Collation {
             "C" | "POSIX" if !self.is_icu => None,
             "" | "root" => Some("und".to_owned()),
             name => Some(name.replace('_', "-")),
+        }
+    }
+
+    /// Returns the locale that decides what letters are and how their case changes, unless it is the database's.
+    pub fn letter_locale(&self) -> Option<String> {
+        if self.is_icu {
+            self.language_tag()
+        } else {
+            matches!(self.locale.as_str(), "C" | "POSIX").then(|| "C".to_owned())
         }
     }
 

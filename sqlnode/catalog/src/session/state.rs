@@ -21,6 +21,8 @@ pub struct SessionState {
     pub sequence_values: BTreeMap<u32, i64>,
     /// The OID of the most recently advanced sequence, for `lastval()`.
     pub last_sequence: Option<u32>,
+    /// The state of `random()` after `setseed()`.
+    pub random_state: Option<[u64; 2]>,
     /// Notices for the client. The session drains this list.
     pub notices: Vec<Notice>,
     /// The current transaction's deferred constraint state.

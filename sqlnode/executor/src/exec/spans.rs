@@ -5,8 +5,8 @@ use std::ops::{Bound, Range};
 
 use rockpool_catalog::{Index, Table, index_prefix};
 use rockpool_plan::{CompareOp, Conversion, Expr, KeyPart, KeyPath, KeyTest, like_prefix};
-use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
-use rockpool_types::{Result, SqlError, Type, Value};
+use rockpool_types::codec::{KeyOrder, encode_key, key_is_ordered, prefix_end};
+use rockpool_types::{Json, Result, SqlError, Type, Value};
 
 use super::Context;
 use super::cast_ranges::{ValueRange, matching_ranges};
@@ -154,6 +154,7 @@ fn spans_for_key_test(test: &KeyTest, column: &Type, env: Env<'_>, ctx: &Context
             let value = eval(value, env, ctx)?;
             if !value.is_null() {
                 push_value_ranges(matching_ranges(*op, &value, column, compared, &ctx.eval), &mut found)?;
+                found.extend(keys_out_of_order(*op, &value, column)?);
             }
         }
         KeyTest::In { compared, list } => {
@@ -172,6 +173,7 @@ fn spans_for_key_test(test: &KeyTest, column: &Type, env: Env<'_>, ctx: &Context
                     let value = eval(value, Env { elements: Some(&elements), ..env }, ctx)?;
                     if !value.is_null() {
                         push_value_ranges(matching_ranges(*op, &value, column, compared, &ctx.eval), &mut found)?;
+                        found.extend(keys_out_of_order(*op, &value, column)?);
                     }
                 }
             }
@@ -214,6 +216,18 @@ fn spans_for_key_test(test: &KeyTest, column: &Type, env: Env<'_>, ctx: &Context
         }
     }
     Ok(merge_overlapping(found))
+}
+
+/// Returns the keys whose order does not tell how their values compare with this one.
+fn keys_out_of_order(op: CompareOp, value: &Value, column: &Type) -> Result<Option<Span>> {
+    Ok(match value {
+        _ if op == CompareOp::Eq || key_is_ordered(column) => None,
+        Value::Jsonb(json) if !matches!(**json, Json::Array(_) | Json::Object(_)) => {
+            let key = encode_key_value(&Value::json(Json::Array(vec![])))?;
+            Some(Span::range(key.clone(), prefix_end(&key)))
+        }
+        _ => Some(Span::range(vec![NON_NULL_KEY_TAG], vec![NULL_KEY_TAG])),
+    })
 }
 
 fn encode_key_value(value: &Value) -> Result<Vec<u8>> {

@@ -3,7 +3,7 @@
 use rockpool_plan::env::Runtime;
 use rockpool_plan::{Access, ColumnId, Expr, JoinKind, KeyPath, Plan, Scan, SortKey, Strategy};
 use rockpool_types::Direction;
-use rockpool_types::codec::KeyOrder;
+use rockpool_types::codec::{KeyOrder, key_is_ordered};
 
 use super::access::{AccessPath, apply_access_path, best_path_for_index, revert_to_full_scan};
 use crate::exec::mixed_order::is_stored_order;
@@ -130,6 +130,9 @@ pub(super) fn index_yields_order(scan: &Scan, index: usize, paths: &[KeyPath], p
     let columns = &scan.table.indexes[index].columns;
     // Columns fixed to one value don't affect the order.
     let places: Vec<usize> = places.iter().copied().filter(|place| !columns[..fixed].contains(place)).collect();
+    if !places.iter().all(|at| key_is_ordered(&scan.table.columns[*at].ty)) {
+        return false;
+    }
     let rest = &columns[fixed..];
     let unique =
         scan.table.indexes[index].is_immediately_unique() && rest.iter().all(|&at| scan.table.columns[at].not_null);

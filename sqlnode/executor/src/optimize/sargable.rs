@@ -1,6 +1,7 @@
 //! Extracts sargable (index-usable) constraints on single columns from a scan's conditions.
 
 use rockpool_plan::{ColumnId, CompareOp, ComparisonCast, Conversion, Expr, KeyShape, KeyTest, Scan, like_prefix};
+use rockpool_types::codec::key_is_ordered;
 use rockpool_types::{Type, Value};
 
 /// An index-usable constraint on one column.
@@ -29,8 +30,8 @@ struct ColumnOperand {
 }
 
 impl ColumnOperand {
-    fn is_exact_conversion(&self) -> bool {
-        self.compared.conversion.is_exact()
+    fn is_exact_for(&self, op: CompareOp) -> bool {
+        self.compared.conversion.is_exact() && (op == CompareOp::Eq || key_is_ordered(&self.column))
     }
 
     /// Returns the kind of value set (single values or a range) that `op` selects in the column. `points` is the result
@@ -96,7 +97,7 @@ impl ConstraintExtractor<'_> {
                 if op == CompareOp::NotEq {
                     return None;
                 }
-                let (shape, exact) = (side.key_shape_for(op, KeyShape::One), side.is_exact_conversion());
+                let (shape, exact) = (side.key_shape_for(op, KeyShape::One), side.is_exact_for(op));
                 let test = KeyTest::Compare { compared: side.compared.clone(), op, value: (**value).clone() };
                 Some(side.into_constraint(test, shape, exact))
             }
@@ -105,7 +106,7 @@ impl ConstraintExtractor<'_> {
                     .match_column_operand(expr)
                     .filter(|_| list.iter().all(|item| self.is_known_before_scan(item)))?;
                 let (shape, exact) =
-                    (side.key_shape_for(CompareOp::Eq, KeyShape::List(list.len())), side.is_exact_conversion());
+                    (side.key_shape_for(CompareOp::Eq, KeyShape::List(list.len())), side.is_exact_for(CompareOp::Eq));
                 let test = KeyTest::In { compared: side.compared.clone(), list: list.clone() };
                 Some(side.into_constraint(test, shape, exact))
             }
@@ -117,7 +118,8 @@ impl ConstraintExtractor<'_> {
                     Some(side) => (side, right),
                     None => (self.match_column_operand(right).filter(|_| self.is_known_before_scan(left))?, left),
                 };
-                let (shape, exact) = (side.key_shape_for(CompareOp::Eq, KeyShape::One), side.is_exact_conversion());
+                let (shape, exact) =
+                    (side.key_shape_for(CompareOp::Eq, KeyShape::One), side.is_exact_for(CompareOp::Eq));
                 let test = KeyTest::Same { compared: side.compared.clone(), value: (**value).clone() };
                 Some(side.into_constraint(test, shape, exact))
             }
@@ -170,7 +172,7 @@ impl ConstraintExtractor<'_> {
             }
             _ => return None,
         };
-        let (shape, exact) = (side.key_shape_for(*op, KeyShape::Array), side.is_exact_conversion());
+        let (shape, exact) = (side.key_shape_for(*op, KeyShape::Array), side.is_exact_for(*op));
         let (compared, array, value) = (side.compared.clone(), array.clone(), (**value).clone());
         Some(side.into_constraint(KeyTest::Any { compared, op: *op, array, value }, shape, exact))
     }

@@ -100,6 +100,15 @@ impl Settings for SessionSettings<'_> {
         self.session.notify(channel, payload)
     }
 
+    fn random_state(&self) -> Option<[u64; 2]> {
+        lock_session_state(&self.session.state).random_state
+    }
+
+    fn set_random_state(&self, state: [u64; 2]) -> Result<()> {
+        lock_session_state(&self.session.state).random_state = Some(state);
+        Ok(())
+    }
+
     fn channels(&self) -> Vec<String> {
         Vec::from_iter(self.session.channels())
     }

@@ -3,7 +3,8 @@
 //! ```text
 //!   x COLLATE c     _collate(oid, x)                 x itself; the optimizer removes the call
 //!   x < y           _collated_key(tag, x) < _collated_key(tag, y), and likewise in ORDER BY
-//!   min(x)          _collated_min(tag, x), and likewise max, least, greatest, lower and upper
+//!   min(x)          _collated_min(tag, x), and likewise max, least and greatest
+//!   lower(x)        _collated_lower(tag, x), and likewise all that depends on letters and their case
 //! ```
 
 use rockpool_types::Value;

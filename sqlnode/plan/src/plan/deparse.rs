@@ -237,7 +237,10 @@ impl Deparser<'_> {
                 let text = format!("{name} {}", self.render_expr(right, ParentKind::Operator));
                 self.parenthesize(text, self.needs_no_parentheses(parent))
             }
+            ("_point_coordinates", [point]) => self.render_expr(point, parent),
+            ("_current_time", _) => self.render_call("current_time", args, parent),
             (_, []) if is_value_function(name) => name.to_uppercase(),
+            (_, [digits]) if is_value_function(name) => format!("{}({})", name.to_uppercase(), inner(digits)),
             // Print functions such as `extract` and `position` in their special SQL syntax, which is how they are
             // usually written.
             ("extract", [Expr::Constant(Value::Text(field), _), from]) => {

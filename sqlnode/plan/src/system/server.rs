@@ -16,7 +16,8 @@ use super::row::{
 pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_namespace", pg_namespace),
     ("pg_type", pg_type),
-    ("pg_timezone_names", pg_timezone_names),
+    ("pg_timezone_abbrevs", |_, context| rows_of_function("pg_timezone_abbrevs", context)),
+    ("pg_timezone_names", |_, context| rows_of_function("pg_timezone_names", context)),
     ("pg_am", pg_am),
     ("pg_database", pg_database),
     ("pg_shdescription", pg_shdescription),
@@ -127,15 +128,12 @@ fn pg_type(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(TYPE_ROWS.iter().cloned().chain(super::user_types::type_rows(catalog, &TYPE_ROWS, context)).collect())
 }
 
-fn pg_timezone_names(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn rows_of_function(name: &str, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let fields = |zone: Value| match zone {
         Value::Record(record) => record.iter().map(|(_, value)| value.clone()).collect(),
         _ => Row::new(),
     };
-    rockpool_types::func::resolve_function("pg_timezone_names", &[])?
-        .rows(&[], context)?
-        .map(|zone| zone.map(fields))
-        .collect()
+    rockpool_types::func::resolve_function(name, &[])?.rows(&[], context)?.map(|zone| zone.map(fields)).collect()
 }
 
 fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

@@ -51,9 +51,15 @@ pub fn key_is_exact(ty: &Type) -> bool {
         Type::Float4 | Type::Float8 | Type::Numeric(_) | Type::Interval(_) | Type::Jsonb | Type::Json => false,
         Type::Array(element) => key_is_exact(element),
         Type::Derived(_) if ty.is_domain() => key_is_exact(ty.without_domain()),
-        Type::Derived(_) => ty.enum_labels().is_some(),
+        Type::Derived(_) => ty.enum_labels().is_some() || ty.is_bytes(),
         _ => true,
     }
+}
+
+/// Returns whether keys sort like the values of this type. Those of JSON do only among scalars: they put `[]` with the
+/// other arrays, and a shorter name of a member before a longer one.
+pub fn key_is_ordered(ty: &Type) -> bool {
+    !ty.has_json()
 }
 
 /// Returns the exclusive upper bound of the keys that start with `prefix`, or an empty vector if all its bytes are FF.
@@ -444,7 +450,8 @@ mod tests {
                 let expected = if order.descending { b.cmp(&a) } else { a.cmp(&b) };
                 let (left, right) = (key(&a, order), key(&b, order));
                 // NULL is the largest value, so `DESC NULLS FIRST` is exactly the reversed order.
-                prop_assert_eq!(left.cmp(&right), expected, "{} {:?} {:?}", ty, a, b);
+                prop_assert_eq!(left == right, a == b);
+                prop_assert!(left.cmp(&right) == expected || !key_is_ordered(&ty), "{} {:?} {:?}", ty, a, b);
                 let joined = [left.as_slice(), right.as_slice()].concat();
                 let mut rest = joined.as_slice();
                 prop_assert_eq!(&decode_key(&mut rest, &ty, order).unwrap(), &a);

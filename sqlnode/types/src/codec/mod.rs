@@ -17,5 +17,5 @@ mod row;
 mod testing;
 
 pub use inverted::{InvertedClass, TermSearch};
-pub use key::{KeyOrder, decode_key, encode_key, key_is_exact, prefix_end};
+pub use key::{KeyOrder, decode_key, encode_key, key_is_exact, key_is_ordered, prefix_end};
 pub use row::{ColumnId, RowReader, decode_value, encode_row, encode_value};

@@ -62,7 +62,7 @@ pub(super) fn parse_array(text: &str, element: &Type, context: &TextContext<'_>)
     let mut bounds_given = Vec::new();
     if rest.starts_with('[') {
         let (bounds, body) = rest.split_once('=').ok_or_else(|| error("Missing \"=\" after array dimensions."))?;
-        for bound in bounds.trim().trim_start_matches('[').trim_end_matches(']').split("][") {
+        for bound in bounds.replace("] [", "][").trim().trim_start_matches('[').trim_end_matches(']').split("][") {
             let (lower, upper) = bound.split_once(':').unwrap_or(("1", bound));
             let integer = |text: &str| text.trim().parse::<i32>().map_err(|_| error("Array bounds must be integers."));
             let (lower, upper) = (integer(lower)?, integer(upper)?);
@@ -168,7 +168,7 @@ pub(super) fn parse_array(text: &str, element: &Type, context: &TextContext<'_>)
                         }
                         chars.next();
                     }
-                    item.truncate(item.trim_end().len().max(escaped_end));
+                    item.truncate(item.trim_ascii_end().len().max(escaped_end));
                 }
                 if values.len() >= ARRAY_ELEMENTS_MAX {
                     return Err(SqlError::new(

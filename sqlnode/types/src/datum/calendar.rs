@@ -1,6 +1,7 @@
 //! Calendar arithmetic on days and microseconds since 2000-01-01, in the proleptic Gregorian calendar without leap
 //! seconds.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 
 use jiff::tz::TimeZone;
@@ -165,6 +166,13 @@ const REGIONAL_ABBREVIATIONS: &str = "\
     YEKT=Asia/Yekaterinburg FKST=Atlantic/Stanley FKT=Atlantic/Stanley LHDT=Australia/Lord_Howe MSK=Europe/Moscow \
     VOLT=Europe/Volgograd IOT=Indian/Chagos CKT=Pacific/Rarotonga EASST=Pacific/Easter EAST=Pacific/Easter \
     KOST=Pacific/Kosrae LINT=Pacific/Kiritimati NUT=Pacific/Niue TKT=Pacific/Fakaofo";
+
+/// Returns all time zone abbreviations in alphabetical order.
+pub(crate) fn zone_abbreviations() -> impl Iterator<Item = String> {
+    let fixed = ZONE_ABBREVIATIONS.iter().flat_map(|(_, names)| names.split(' '));
+    let regional = REGIONAL_ABBREVIATIONS.split(' ').filter_map(|pair| pair.split('=').next());
+    BTreeSet::from_iter(fixed.chain(regional).map(str::to_uppercase)).into_iter()
+}
 
 /// The length of the 400-year Gregorian cycle, after which dates, weekdays and time zone rules repeat.
 const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;

@@ -11,7 +11,7 @@ use super::derived_cast::{cast_derived, find_derived_cast};
 use super::network::Network;
 use super::text::{fit_text_to_length, out_of_range, round_fractional_seconds, truncate_name};
 use super::zoned_time::ZonedTime;
-use super::{Array, Json, Numeric, Type, TypeCategory, Value, bits, decode_text, encode_text};
+use super::{Array, BaseType, Json, Numeric, Type, TypeCategory, Value, bits, decode_text, encode_text};
 use crate::context::EvalContext;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -73,6 +73,7 @@ pub fn find_cast(from: &Type, to: &Type) -> Option<CastContext> {
         (from, to) if to.is_text() && !from.is_text() => Assignment,
         (from, _) if from.is_text() => Explicit,
         // Casts to and from OID types.
+        (Type::Regproc, Type::Regprocedure) | (Type::Regprocedure, Type::Regproc) => Implicit,
         (Type::Int2 | Type::Int4 | Type::Int8, to) if to.is_oid() => Implicit,
         (from, Type::Oid) if from.is_oid() => Implicit,
         (Type::Oid, to) if to.is_oid() => Implicit,
@@ -114,7 +115,7 @@ pub fn is_immutable_cast(from: &Type, to: &Type) -> bool {
     let depends = |ty: &Type| {
         matches!(ty, Type::Array(_) | Date | Interval(_) | Record | Timestamp(_) | Timestamptz(_))
             || (ty.is_oid() && *ty != Type::Oid)
-            || ty.kind().is_some()
+            || (ty.kind().is_some() && matches!(ty.base_type(), None | Some(BaseType::Regrole)))
     };
     match (from.without_domain(), to.without_domain()) {
         (from, to) if from.same_base(to) => true,
@@ -123,7 +124,7 @@ pub fn is_immutable_cast(from: &Type, to: &Type) -> bool {
         (from, to) if to.is_text() => !depends(from),
         (Date | Timestamp(_), Timestamptz(_)) | (Timestamptz(_), Date | Timestamp(_) | Time(_)) => false,
         (Time(_) | Timestamptz(_), Timetz(_)) => false,
-        _ => true,
+        (_, to) => to.base_type() != Some(BaseType::Regrole),
     }
 }
 
@@ -148,6 +149,11 @@ pub fn cast(value: &Value, from: &Type, to: &Type, how: CastContext, context: &E
         // An explicit cast truncates text that is too long for `varchar(n)`, including array elements.
         (Value::Text(content), Type::Array(_)) if how == Explicit && to.base() != *to => {
             cast(&decode_text(content, &to.base(), &text)?, &to.base(), to, how, context)?
+        }
+        // Only the cast of an element has the store in which to look up a role.
+        (Value::Text(content), Type::Array(element)) if element.base_type() == Some(BaseType::Regrole) => {
+            let names = Type::array_of(Type::Text);
+            cast(&decode_text(content, &names, &text)?, &names, to, how, context)?
         }
         (Value::Text(content), Type::Bit(_) | Type::Varbit(_)) => {
             bits::fit(bits::parse(content)?, to, how == Explicit)?
@@ -271,7 +277,9 @@ fn cast_number(value: &Value, to: &Type) -> Result<Value> {
         }
         Type::Float8 => {
             let wide = to_float(value);
-            if wide.is_infinite() && matches!(value, Value::Numeric(Numeric::Finite { .. })) {
+            if (wide.is_infinite() || wide == 0.0)
+                && matches!(value, Value::Numeric(number @ Numeric::Finite { .. }) if number.signum() != 0)
+            {
                 return Err(overflow());
             }
             Value::Float8(wide)
@@ -379,7 +387,8 @@ pub fn common_type(types: &[Type], what: &str) -> Result<Type> {
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
         let (forward, backward) = (can_cast(&best, &ty, Implicit), can_cast(&ty, &best, Implicit));
-        if forward && !best.is_preferred() && (!backward || ty.is_preferred()) {
+        // `char` and `name` give way to `text`, whose trailing spaces or length they would lose.
+        if forward && !best.is_preferred() && (!backward || (ty.is_preferred() && best != Type::Varchar(None))) {
             best = ty;
         } else if !backward {
             let message = format!("{what} could not convert type {ty} to {best}");

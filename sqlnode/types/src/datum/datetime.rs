@@ -34,12 +34,16 @@ const DAY_OF_YEAR: PartSet = 1 << 5;
 const PART_AM_PM: PartSet = 1 << 6;
 const PART_ERA: PartSet = 1 << 7;
 const PART_WEEKDAY: PartSet = 1 << 8;
+const LABELED_MINUTE: PartSet = 1 << 9;
+const LABELED_SECOND: PartSet = 1 << 10;
+const PART_DST: PartSet = 1 << 11;
 
 /// The meaning that a marker such as `J` or `T` gives to the next token.
 #[derive(Clone, Copy, PartialEq)]
 enum NextToken {
     JulianDay,
     Time,
+    Labeled(char),
 }
 
 /// A special input value, such as `infinity` or `now`.
@@ -91,6 +95,12 @@ impl ParsedDateTime {
                 (TokenKind::Time, None | Some(NextToken::Time)) => parsed.parse_clock(text)?,
                 (TokenKind::Number, Some(NextToken::JulianDay)) => parsed.parse_julian_day(text)?,
                 (TokenKind::Number, Some(NextToken::Time)) => parsed.parse_compact(text, true)?,
+                (TokenKind::Number, Some(NextToken::Labeled(unit))) => parsed.parse_labeled(unit, text)?,
+                (TokenKind::Date, Some(NextToken::JulianDay)) => {
+                    let (day, offset) = text.split_at(text.find('-').ok_or(ParseError::Format)?);
+                    parsed.zone = Some(parse_zone_offset(offset)?);
+                    parsed.parse_julian_day(day)? | PART_TIME | PART_ZONE
+                }
                 (TokenKind::Number, None) => parsed.parse_number_token(text, as_date)?,
                 (TokenKind::Date, Some(NextToken::Time)) => parsed.time_and_zone(text)?,
                 (TokenKind::Date, None) => {
@@ -117,6 +127,12 @@ impl ParsedDateTime {
                             return Err(ParseError::Format);
                         }
                         next = Some(NextToken::Time);
+                        0
+                    }
+                    Some(Keyword::Label(unit))
+                        if kinds.get(at + 1).is_some() && (!only_time || "his".contains(unit)) =>
+                    {
+                        next = Some(NextToken::Labeled(unit));
                         0
                     }
                     Some(word) => parsed.apply_keyword(word, only_time, context)?,
@@ -177,6 +193,11 @@ impl ParsedDateTime {
                 PART_ERA
             }
             Keyword::Filler => 0,
+            Keyword::DaylightSaving => {
+                let Some(Zone::Fixed(seconds_east)) = &mut self.zone else { return Err(ParseError::Format) };
+                *seconds_east += 3600;
+                PART_DST
+            }
             _ => return Err(ParseError::Format),
         })
     }
@@ -185,6 +206,20 @@ impl ParsedDateTime {
     fn set_date(&mut self, days: i64) {
         (self.year, self.month, self.day) = date_from_days(days);
         self.julian = true;
+    }
+
+    fn parse_labeled(&mut self, unit: char, text: &str) -> ParseResult<PartSet> {
+        let (digits, fraction) = if unit == 's' { split_fraction(text)? } else { (text, 0.0) };
+        let (field, scale, part) = match unit {
+            'y' => (&mut self.year, 1, PART_YEAR),
+            'm' if self.set & (PART_MONTH | PART_TIME) != PART_MONTH | PART_TIME => (&mut self.month, 1, PART_MONTH),
+            'd' => (&mut self.day, 1, PART_DAY),
+            'h' => (&mut self.time, 3600 * SECOND_MICROS, PART_TIME),
+            's' => (&mut self.time, SECOND_MICROS, LABELED_SECOND),
+            _ => (&mut self.time, 60 * SECOND_MICROS, LABELED_MINUTE),
+        };
+        *field += parse_digits_i32(digits)? * scale + fraction_to_micros(fraction);
+        if self.time > DAY_MICROS { Err(ParseError::Range) } else { Ok(part) }
     }
 
     fn parse_julian_day(&mut self, text: &str) -> ParseResult<PartSet> {
@@ -434,7 +469,8 @@ pub(crate) fn parse_time(text: &str, type_name: &str, context: &TextContext<'_>)
         return Ok(ZonedTime::at(context.now, session.offset_at(context.now)));
     }
     // A named region's offset cannot be determined without a date.
-    let region = matches!(parsed.zone, Some(Zone::Rules(_))) && parsed.set & DATE_PARTS != DATE_PARTS;
+    let region = matches!(&parsed.zone, Some(Zone::Rules(zone)) if zone.following(jiff::Timestamp::MIN).next().is_some())
+        && parsed.set & DATE_PARTS != DATE_PARTS;
     if parsed.set & PART_TIME == 0 || region {
         return Err(to_error(ParseError::Format));
     }

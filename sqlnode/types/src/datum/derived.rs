@@ -8,7 +8,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::{Arc, LazyLock};
 
-use super::{EnumLabels, Record, Type, TypeCategory, Value, quote_identifier};
+use super::{BaseType, EnumLabels, Record, Type, TypeCategory, Value, quote_identifier};
 use crate::context::PG_CATALOG;
 
 /// One version of a type's definition. All versions of a type are equal.
@@ -21,6 +21,7 @@ pub struct DerivedType {
     // These summarize the nested types, which would take exponential time to walk.
     depth: usize,
     has_domain: bool,
+    has_json: bool,
     contained: BTreeSet<u32>,
 }
 
@@ -37,6 +38,8 @@ pub enum TypeKind {
     Range(Type),
     /// A set of ranges of this range type.
     Multirange(Type),
+    /// A built-in type whose values are [`Value::Bytea`].
+    Base(BaseType),
     /// A reference that has yet to be looked up in the catalog: by OID, or by name if that is 0.
     Unresolved,
 }
@@ -103,6 +106,7 @@ impl Type {
             name: name.to_owned(),
             depth: 1 + parts.iter().map(Type::nesting_depth).max().unwrap_or(0),
             has_domain: matches!(kind, TypeKind::Domain(_)) || parts.iter().any(Type::has_domain),
+            has_json: parts.iter().any(Type::has_json),
             contained: inner.copied().chain([oid]).collect(),
             kind,
         }))
@@ -154,6 +158,12 @@ impl Type {
     #[inline]
     pub fn has_domain(&self) -> bool {
         self.user_defined().is_some_and(|derived| derived.has_domain)
+    }
+
+    /// Like [`Type::has_domain`], for `json` and `jsonb`.
+    pub(crate) fn has_json(&self) -> bool {
+        matches!(self.element().unwrap_or(self), Type::Json | Type::Jsonb)
+            || self.user_defined().is_some_and(|it| it.has_json)
     }
 
     /// True if this is the user-defined type with that OID, or is built from it.
@@ -211,6 +221,7 @@ impl DerivedType {
     pub(super) fn length(&self) -> i16 {
         match &self.kind {
             TypeKind::Enum(_) => 4,
+            TypeKind::Base(base) => base.length(),
             TypeKind::Domain(base) => base.length(),
             _ => -1,
         }
@@ -219,6 +230,7 @@ impl DerivedType {
     pub(super) fn category(&self) -> TypeCategory {
         match &self.kind {
             TypeKind::Enum(_) => TypeCategory::User,
+            TypeKind::Base(base) => base.category(),
             TypeKind::Domain(base) => base.category(),
             _ => TypeCategory::Pseudo,
         }

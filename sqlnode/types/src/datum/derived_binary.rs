@@ -19,6 +19,10 @@ pub(super) fn write_derived(value: &Value, ty: &Type, context: &TextContext<'_>,
         Some(TypeKind::Enum(_)) => {
             write_binary(&Value::text(encode_text(value, ty, context)), &Type::Text, context, out)
         }
+        Some(TypeKind::Base(base)) => {
+            base.write_binary(value, out);
+            Ok(())
+        }
         Some(TypeKind::Domain(base)) => write_binary(value, base, context, out),
         Some(TypeKind::Range(subtype)) => write_range(Range::of(value), subtype, context, out),
         Some(TypeKind::Multirange(range_type)) => {
@@ -51,6 +55,7 @@ fn write_range(range: Option<Range>, subtype: &Type, context: &TextContext<'_>, 
 
 pub(super) fn read_derived(reader: &mut BinaryReader<'_>, ty: &Type, context: &TextContext<'_>) -> Result<Value> {
     match ty.kind() {
+        Some(TypeKind::Base(base)) => base.read_binary(reader.take_rest(), context),
         Some(TypeKind::Domain(base)) => read_binary(reader.take_rest(), base, context),
         Some(TypeKind::Composite(fields)) => read_composite(reader, fields),
         Some(TypeKind::Range(subtype)) => Ok(range_value(read_range(reader, subtype)?.as_ref(), subtype)),

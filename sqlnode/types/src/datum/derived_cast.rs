@@ -1,5 +1,6 @@
 //! Casts from and to enums, domains, composite types, ranges and multiranges.
 
+use super::base::{BaseType, cast_base, find_base_cast, role};
 use super::range::{ranges_of, value_of_ranges};
 use super::{CastContext, Record, Type, TypeKind, Value, can_cast, cast, decode_text, encode_text, find_cast};
 use crate::context::EvalContext;
@@ -13,7 +14,8 @@ pub(super) fn find_derived_cast(from: &Type, to: &Type) -> Option<CastContext> {
         (_, Some(TypeKind::Composite(_))) if *from == Type::Record => Some(CastContext::Implicit),
         (_, Some(TypeKind::Multirange(range))) if range == from => Some(CastContext::Explicit),
         _ if from.is_text() => Some(CastContext::Explicit),
-        _ => (to.is_text() && *to != Type::Unknown).then_some(CastContext::Assignment),
+        _ if to.is_text() && *to != Type::Unknown => Some(CastContext::Assignment),
+        _ => find_base_cast(from, to),
     }
 }
 
@@ -33,8 +35,12 @@ pub(super) fn cast_derived(
         _ if to.is_text() => {
             cast(&Value::text(encode_text(value, from, &context.text())), &Type::Text, to, how, context)
         }
+        Value::Text(text) if to.base_type() == Some(BaseType::Regrole) => {
+            role::find(text, context.catalog, context.store)
+        }
         Value::Text(text) => decode_text(text, to, &context.text()),
         _ if find_derived_cast(from, to).is_none() => Err(super::cast::cast_error(from, to)),
+        _ if find_base_cast(from, to).is_some() => cast_base(value, from, to, context),
         Value::Record(_) if *to == Type::Record => Ok(value.clone()),
         Value::Record(record) if *from == Type::Record => cast_record(record, to, how, context),
         _ => Ok(value_of_ranges(&ranges_of(value, from), to)),

@@ -16,10 +16,11 @@ pub(super) fn parse_derived(text: &str, ty: &Type, context: &TextContext<'_>) ->
                 format!("invalid input value for enum {ty}: \"{text}\""),
             )
         }),
+        Some(TypeKind::Base(base)) => base.parse(text, context),
         Some(TypeKind::Domain(base)) => decode_text(text, base, context),
         Some(TypeKind::Composite(fields)) => literal("record").read_all(|it| it.record(fields)),
         Some(TypeKind::Range(subtype)) => {
-            literal("range").read_all(|it| Ok(range_value(it.range(subtype)?.as_ref(), subtype)))
+            literal("range").read_all(|it| Ok(range_value(it.range(subtype, true)?.as_ref(), subtype)))
         }
         Some(TypeKind::Multirange(_)) => literal("multirange").read_all(|it| it.multirange(ty)),
         Some(TypeKind::Unresolved) | None => Err(SqlError::internal("a value was read before its type was resolved")),
@@ -42,11 +43,11 @@ impl Literal<'_> {
 
     fn read_all(mut self, read: impl FnOnce(&mut Self) -> Result<Value>) -> Result<Value> {
         let value = read(&mut self)?;
-        if self.rest.trim_ascii().is_empty() {
-            Ok(value)
-        } else {
-            Err(self.error("Text follows the end of the value."))
-        }
+        self.expect_end().map(|()| value)
+    }
+
+    fn expect_end(&self) -> Result<()> {
+        if self.rest.trim_ascii().is_empty() { Ok(()) } else { Err(self.error("Text follows the end of the value.")) }
     }
 
     /// Consumes whitespace and `token`, if that comes next.
@@ -96,7 +97,7 @@ impl Literal<'_> {
         Ok(fields.value(values))
     }
 
-    fn range(&mut self, subtype: &Type) -> Result<Option<Range>> {
+    fn range(&mut self, subtype: &Type, is_alone: bool) -> Result<Option<Range>> {
         if self.take("empty") {
             return Ok(None);
         }
@@ -110,6 +111,10 @@ impl Literal<'_> {
         if !includes_upper {
             self.expect(")", "Too many commas.")?;
         }
+        // Errors of syntax come before those of the bounds.
+        if is_alone {
+            self.expect_end()?;
+        }
         let (lower, upper) = (self.convert(lower, subtype)?, self.convert(upper, subtype)?);
         Range::new(Bound::lower(lower, includes_lower), Bound::upper(upper, includes_upper))
     }
@@ -119,7 +124,7 @@ impl Literal<'_> {
         let (mut ranges, mut size, mut ended) = (Vec::new(), SizeCounter::default(), self.take("}"));
         while !ended {
             size.add(super::range::RANGE_MEMORY_BYTES)?;
-            ranges.extend(self.range(ty.range_subtype().unwrap_or(ty))?);
+            ranges.extend(self.range(ty.range_subtype().unwrap_or(ty), false)?);
             ended = self.take("}");
             if !ended {
                 self.expect(",", "Missing comma or right brace.")?;
@@ -134,6 +139,7 @@ pub(super) fn print_derived(value: &Value, ty: &Type, context: &TextContext<'_>)
     let print = |range: &Range| print_range(range, ty.range_subtype().unwrap_or(ty), context);
     match ty.kind() {
         Some(TypeKind::Enum(labels)) => labels.label(value).unwrap_or_default().to_owned(),
+        Some(TypeKind::Base(base)) => base.print(value, context),
         Some(TypeKind::Domain(base)) => encode_text(value, base, context),
         Some(TypeKind::Range(_)) => Range::of(value).as_ref().map_or_else(|| "empty".to_owned(), print),
         Some(TypeKind::Multirange(_)) => {

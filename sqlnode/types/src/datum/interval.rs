@@ -187,10 +187,10 @@ impl IntervalBuilder {
                 TokenKind::Number | TokenKind::Date | TokenKind::Signed => {
                     let sign = if negative { -1 } else { 1 };
                     if let Some((years, months)) = body.split_once('-') {
-                        let (years, months) = (parse_digits(years)?, parse_digits_i32(months)?);
-                        if months > 11 {
+                        if parse_digits_i32(months.split('-').next().unwrap_or(months))? > 11 {
                             return Err(ParseError::Range);
                         }
+                        let (years, months) = (parse_digits(years)?, parse_digits(months)?);
                         let months = years.checked_mul(12).and_then(|years| years.checked_add(months));
                         span.add_units(sign * months.ok_or(ParseError::Range)?, 0.0, Unit::Month)?;
                         unit = Some(Unit::Month);
@@ -198,7 +198,11 @@ impl IntervalBuilder {
                     } else {
                         let (count, fraction) = split_fraction(body)?;
                         let of = unit.ok_or(ParseError::Format)?;
-                        span.add_units(sign * parse_digits(count)?, sign as f64 * fraction, of)?;
+                        // The least `i64` has no positive counterpart.
+                        let count = parse_digits(count).map(|count| sign * count).or_else(|error| {
+                            text[..text.len() - body.len() + count.len()].parse::<i64>().map_err(|_| error)
+                        })?;
+                        span.add_units(count, sign as f64 * fraction, of)?;
                         unit = Some(if of == Unit::Hour { Unit::Day } else { of });
                         if of == Unit::Second && fraction != 0.0 { FRACTION_UNITS } else { of.bit() }
                     }

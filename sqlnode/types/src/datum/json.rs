@@ -205,7 +205,7 @@ impl Ord for Json {
             (Json::Bool(a), Json::Bool(b)) => a.cmp(b),
             (Json::Array(a), Json::Array(b)) => a.len().cmp(&b.len()).then_with(|| a.cmp(b)),
             (Json::Object(a), Json::Object(b)) => a.len().cmp(&b.len()).then_with(|| {
-                let pairs = a.iter().zip(b).map(|(x, y)| compare_object_keys(&x.0, &y.0).then_with(|| x.1.cmp(&y.1)));
+                let pairs = a.iter().zip(b).map(|(x, y)| x.0.cmp(&y.0).then_with(|| x.1.cmp(&y.1)));
                 pairs.fold(Ordering::Equal, Ordering::then)
             }),
             _ => self.type_sort_rank().cmp(&other.type_sort_rank()),

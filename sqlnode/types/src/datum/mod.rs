@@ -12,6 +12,7 @@
 //!   bits       bit strings             network       inet and cidr
 //!   derived    enums, domains, composite types and ranges; `derived_*` have their formats and casts
 //!   zoned_time timetz                  json_path     jsonpath
+//!   base       macaddr, money, pg_lsn, point and regrole
 //!   text_search   tsvector, tsquery and the text search configurations
 //!   cast       casts: which exist, where they are allowed, and their evaluation
 //! ```
@@ -19,6 +20,7 @@
 //! The text and binary formats match PostgreSQL 15 exactly.
 
 mod array_text;
+pub(crate) mod base;
 mod binary;
 pub(crate) mod bits;
 pub mod calendar;
@@ -53,6 +55,7 @@ mod wire;
 pub(crate) mod zoned_time;
 
 pub use array_text::ARRAY_DIMENSIONS_MAX;
+pub use base::BaseType;
 pub use binary::{decode_binary, encode_binary};
 pub use calendar::{DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_MICROS};
 pub use cast::{CastContext, can_cast, cast, common_type, find_cast, is_immutable_cast};

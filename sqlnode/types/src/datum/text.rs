@@ -19,7 +19,7 @@ use super::{Json, Numeric, Type, Value, bits, datetime, quote_identifier};
 use crate::context::TextContext;
 use crate::error::{Result, SqlError, SqlState};
 
-fn invalid_input_error(ty: &Type, text: &str) -> SqlError {
+pub(super) fn invalid_input_error(ty: &Type, text: &str) -> SqlError {
     let shown: String = text.chars().take(100).collect();
     SqlError::new(
         SqlState::INVALID_TEXT_REPRESENTATION,
@@ -180,11 +180,11 @@ pub(super) fn fit_text_to_length(text: &str, length: u32, ty: &Type, cut: bool) 
     if !cut && !text[end..].bytes().all(|b| b == b' ') {
         return Err(SqlError::new(SqlState::STRING_DATA_RIGHT_TRUNCATION, format!("value too long for type {ty}")));
     }
-    Ok(Arc::from(&text[..end]))
+    Ok(Arc::from(if matches!(ty, Type::Char(_)) { text[..end].trim_end_matches(' ') } else { &text[..end] }))
 }
 
 /// Fits a value to its type's fields and precision. Ties round away from 2000-01-01, as in PostgreSQL.
-pub(super) fn round_fractional_seconds(value: Value, ty: &Type) -> Result<Value> {
+pub(crate) fn round_fractional_seconds(value: Value, ty: &Type) -> Result<Value> {
     let value =
         if let Value::Interval(span) = value { Value::Interval(ty.field_range().truncate(span)) } else { value };
     let Some(digits) = ty.fraction() else { return Ok(value) };

@@ -226,8 +226,10 @@ pub(super) enum Keyword {
     Time,
     /// A noise word (`at`, `on`), which is ignored.
     Filler,
-    /// A unit label for the following number, such as `y` or `doy`. Not supported.
-    Label,
+    /// The unit of the following number, as in `y2001m12d27`. Minutes are `i`.
+    Label(char),
+    /// `DST`, which adds an hour to the zone before it.
+    DaylightSaving,
 }
 
 impl Keyword {
@@ -246,7 +248,9 @@ impl Keyword {
             "j" | "jd" | "julian" => Keyword::Julian,
             "t" => Keyword::Time,
             "at" | "on" => Keyword::Filler,
-            "y" | "m" | "d" | "h" | "mm" | "s" | "dow" | "doy" | "isodow" | "isoyear" => Keyword::Label,
+            "y" | "m" | "d" | "h" | "s" => Keyword::Label(word.chars().next()?),
+            "mm" => Keyword::Label('i'),
+            "dst" => Keyword::DaylightSaving,
             "sept" => Keyword::Month(9),
             _ if WEEKDAY_NAMES.split_ascii_whitespace().any(|day| day == word) => Keyword::Weekday,
             _ => {

@@ -75,7 +75,8 @@ pub(crate) fn parse_posix_offset(text: &str) -> Option<i32> {
 
 /// Parses a POSIX zone with daylight saving rules, such as `EST5EDT,M3.2.0,M11.1.0`.
 pub(crate) fn parse_posix_dst_rules(text: &str) -> Option<TimeZone> {
-    TimeZone::posix(text).ok()
+    // Without rules, those of the United States apply.
+    TimeZone::posix(text).ok().or_else(|| TimeZone::posix(&format!("{text},M3.2.0,M11.1.0")).ok())
 }
 
 #[cfg(test)]

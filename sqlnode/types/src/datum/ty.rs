@@ -6,6 +6,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::base::BASE_TYPES;
 use super::derived::{DerivedType, RANGE_TYPES};
 use super::names::name_parts;
 use crate::context::PG_CATALOG;
@@ -192,6 +193,10 @@ const BUILT_IN_TYPES: &[TypeInfo] = rows! {
     Type::Regdictionary,  3769, 3770, "regdictionary", "regdictionary",                4, Numeric  false;
 };
 
+fn derived_built_ins() -> impl Iterator<Item = &'static Type> {
+    RANGE_TYPES.iter().flatten().chain(BASE_TYPES.iter())
+}
+
 impl Type {
     /// Maximum `n` of `char(n)`. Limited because padding is added on output, outside memory accounting.
     pub const PADDED_CHARS_MAX: u32 = 8_192;
@@ -232,13 +237,13 @@ impl Type {
 
     /// Returns all built-in types, including pseudo-types, without modifiers.
     pub fn all() -> impl Iterator<Item = Type> {
-        BUILT_IN_TYPES.iter().map(|row| row.ty.clone()).chain(RANGE_TYPES.iter().flatten().cloned())
+        BUILT_IN_TYPES.iter().map(|row| row.ty.clone()).chain(derived_built_ins().cloned())
     }
 
     /// Looks up a type by OID and modifier (-1 for none), as they appear in `pg_attribute` and the wire protocol.
     pub fn from_oid(oid: u32, typmod: i32) -> Option<Type> {
         let Some(row) = BUILT_IN_TYPES.iter().find(|row| row.oid == oid || (row.array_oid == oid && oid != 0)) else {
-            let range = RANGE_TYPES.iter().flatten().find(|ty| ty.oid() == oid || ty.array_oid() == oid)?.clone();
+            let range = derived_built_ins().find(|ty| ty.oid() == oid || ty.array_oid() == oid)?.clone();
             return Some(if range.oid() == oid { range } else { Type::array_of(range) });
         };
         let element = row.ty.with_typmod(typmod);
@@ -248,7 +253,10 @@ impl Type {
     /// Looks up a type by a name that may be quoted, qualified with `pg_catalog`, or suffixed with `[]`.
     pub fn by_written_name(text: &str) -> Option<Type> {
         let text = Some(text.trim()).filter(|text| text.len() <= Type::NAME_BYTES_MAX)?;
-        if let Some(element) = text.strip_suffix("[]") {
+        if let Some(element) = text
+            .strip_suffix(']')
+            .and_then(|rest| rest.trim_end_matches(|c: char| c.is_ascii_digit()).strip_suffix('['))
+        {
             return Type::by_written_name(element).map(Type::array_of);
         }
         let parts = name_parts(text)?;
@@ -278,16 +286,21 @@ impl Type {
         if name.trim() == "\"char\"" {
             return Some(Type::CharByte);
         }
-        let (word, modifiers) = match lower.split_once('(') {
-            Some((word, rest)) => (word.trim(), rest.strip_suffix(')')?.split(',').map(str::trim).collect()),
-            None => (lower, Vec::new()),
+        // The modifiers need not come last: `time(3) with time zone`.
+        let (before, (modifiers, after)) = match lower.split_once('(') {
+            Some((before, rest)) => (before, rest.split_once(')')?),
+            None => (lower, ("", "")),
         };
+        let word = Vec::from_iter(before.split_whitespace().chain(after.split_whitespace())).join(" ");
+        let (word, modifiers) = (word.as_str(), Vec::from_iter(modifiers.split_terminator(',').map(str::trim)));
         let base = match word {
             "int" => Type::Int4,
             "decimal" | "dec" => Type::Numeric(None),
             "float" => Type::Float8,
-            _ if word.ends_with("range") && !word.starts_with('_') => {
-                Type::all().find(|ty| ty.internal_name() == word)?
+            "char varying" => Type::Varchar(None),
+            _ if let Some(fields) = word.strip_prefix("interval ") => return Type::interval_with_fields(fields, None),
+            _ if let Some(ty) = derived_built_ins().find(|ty| matches!(ty, Type::Derived(it) if it.name == word)) => {
+                ty.clone()
             }
             "char" => Type::Char(Some(1)),
             "character" if modifiers.is_empty() => Type::Char(Some(1)),
@@ -302,6 +315,8 @@ impl Type {
         let numbers: Vec<i32> = modifiers.iter().map(|text| text.parse().ok()).collect::<Option<_>>()?;
         Some(match (base, &numbers[..]) {
             (base, []) => base,
+            (_, [1..=24]) if word == "float" => Type::Float4,
+            (base, [25..=53]) if word == "float" => base,
             (Type::Numeric(_), [precision @ 1..=1000]) => Type::Numeric(Some((*precision as u16, 0))),
             (Type::Numeric(_), [precision @ 1..=1000, scale @ -1000..=1000]) => {
                 Type::Numeric(Some((*precision as u16, *scale as i16)))
@@ -455,6 +470,7 @@ impl Type {
     pub(crate) fn is_bytes(&self) -> bool {
         matches!(self, Type::Bytea | Type::Inet | Type::Cidr | Type::Timetz(_) | Type::Bit(_) | Type::Varbit(_))
             || matches!(self, Type::Jsonpath | Type::Tsvector | Type::Tsquery)
+            || self.base_type().is_some()
     }
 
     /// Returns whether nodes below cluster version 6 lack this type, so that nothing stored may use it.

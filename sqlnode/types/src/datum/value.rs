@@ -181,6 +181,12 @@ fn compare_floats(a: f64, b: f64) -> Ordering {
     a.partial_cmp(&b).unwrap_or_else(|| a.is_nan().cmp(&b.is_nan()))
 }
 
+/// As in PostgreSQL, an empty array is the least document, although a nested one sorts after the scalars.
+fn compare_documents(a: &Json, b: &Json) -> Ordering {
+    let is_empty_array = |json: &Json| matches!(json, Json::Array(items) if items.is_empty());
+    is_empty_array(b).cmp(&is_empty_array(a)).then_with(|| a.cmp(b))
+}
+
 impl PartialEq for Value {
     #[inline]
     fn eq(&self, other: &Self) -> bool {
@@ -216,7 +222,7 @@ impl Ord for Value {
             (Timestamptz(a), Timestamptz(b)) | (Timestamp(a), Timestamp(b)) | (Time(a), Time(b)) => a.cmp(b),
             (Date(a), Date(b)) => a.cmp(b),
             (Interval(a), Interval(b)) => a.cmp(b),
-            (Jsonb(a), Jsonb(b)) => a.cmp(b),
+            (Jsonb(a), Jsonb(b)) => compare_documents(a, b),
             (Oid(a), Oid(b)) => a.cmp(b),
             (Array(a), Array(b)) => a.values.cmp(&b.values).then_with(|| a.dimensions.cmp(&b.dimensions)),
             (Record(a), Record(b)) => {

@@ -78,7 +78,8 @@ impl Accumulator for Sum {
             RunningTotal::Integer(total) => *total += i128::from(int_arg(value)),
             RunningTotal::Float(total) => {
                 let (before, value) = (*total, float_arg(value));
-                *total = checked_float(before + value, &[before, value], true)?;
+                let sum = if self.result == Type::Float4 { f64::from((before + value) as f32) } else { before + value };
+                *total = checked_float(sum, &[before, value], true)?;
             }
             RunningTotal::Numeric(total) => *total = total.add(&numeric_arg(value))?,
             RunningTotal::Interval(total) => {
@@ -102,9 +103,7 @@ impl Accumulator for Sum {
             }
             RunningTotal::Integer(total) => Value::Numeric(whole(*total)?),
             RunningTotal::Float(total) if self.average => Value::Float8(total / self.count as f64),
-            RunningTotal::Float(total) if self.result == Type::Float4 => {
-                Value::Float4(checked_float(f64::from(*total as f32), &[*total], true)? as f32)
-            }
+            RunningTotal::Float(total) if self.result == Type::Float4 => Value::Float4(*total as f32),
             RunningTotal::Float(total) => Value::Float8(*total),
             RunningTotal::Numeric(total) if self.average => Value::Numeric(total.divide(&Numeric::from(self.count))?),
             RunningTotal::Numeric(total) => Value::Numeric(total.clone()),
@@ -435,16 +434,8 @@ impl Accumulator for FloatVariance {
         if arguments[0].is_null() {
             return Ok(());
         }
-        let value = float_arg(&arguments[0]);
-        self.count += 1.0;
-        self.sum += value;
-        if self.count > 1.0 {
-            let apart = value * self.count - self.sum;
-            let squares = self.squares + apart * apart / (self.count * (self.count - 1.0));
-            self.squares = checked_float(squares, &[self.squares, value, self.sum - value], true)?;
-        } else if !value.is_finite() {
-            self.squares = f64::NAN;
-        }
+        [self.count, self.sum, self.squares] =
+            super::transition::add_float([self.count, self.sum, self.squares], float_arg(&arguments[0]))?;
         Ok(())
     }
 

@@ -221,6 +221,10 @@ fn fill(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[1].is_null() || a.get(2).is_some_and(Value::is_null) {
         return Err(null_value("dimension array or low bound array cannot be null"));
     }
+    if matches!(call.types[0], Type::Array(_)) {
+        let message = format!("could not find array type for data type {}", call.types[0]);
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+    }
     let lengths = array_arg(&a[1]);
     if lengths.dimensions.len() > 1 || lengths.values.len() > 6 {
         return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"));
@@ -235,7 +239,10 @@ fn fill(a: &[Value], call: &Call<'_>) -> Result<Value> {
         if length.is_null() || lower.is_null() {
             return Err(null_value("dimension values cannot be null"));
         }
-        dimensions.push((usize::try_from(int_arg(length)).unwrap_or(0), int_arg(lower) as i32));
+        if int_arg(length) < 0 || int_arg(lower) + int_arg(length) > i64::from(i32::MAX) {
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "array bounds are out of range"));
+        }
+        dimensions.push((int_arg(length) as usize, int_arg(lower) as i32));
     }
     let count = dimensions.iter().fold(1usize, |count, (length, _)| count.saturating_mul(*length));
     let element = result_element_type(call).clone();

@@ -90,6 +90,9 @@ fn assign_slice(a: &[Value], call: &Call<'_>) -> Result<Value> {
         return Ok(a[0].clone());
     }
     let source = array_arg(&a[1]);
+    if !target.dimensions.is_empty() && lowers.iter().zip(&uppers).any(|(lower, upper)| lower > upper) {
+        return Err(subscript_error("upper bound cannot be less than lower bound"));
+    }
     let open = |bound: &i64| *bound == i64::from(i32::MIN) || *bound == i64::from(i32::MAX);
     if target.dimensions.is_empty() {
         if lowers.iter().chain(&uppers).any(open) {

@@ -10,7 +10,7 @@ use icu_collator::options::{AlternateHandling, CaseLevel, CollatorOptions, MaxVa
 use icu_locale_core::Locale;
 
 use super::arguments::{check_result_size, invalid_parameter_error, text_arg};
-use super::entry::{Accumulator, Call, Entry};
+use super::entry::{Accumulator, Call, Entry, Function, Implementation, Parameter};
 use crate::context::EvalContext;
 use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Array, Type, Value};
@@ -118,11 +118,25 @@ fn extreme(a: &[Value], call: &Call<'_>, wanted: Ordering) -> Result<Value> {
     state.update(a, call.context).and_then(|()| state.finish(call.context))
 }
 
-/// Applies Unicode's full case mapping. In Turkic languages, the letter I keeps or lacks its dot in both cases.
-fn change_case(a: &[Value], turkic: &[(char, &str)], change: fn(&str) -> String) -> Result<Value> {
-    let is_turkic = matches!(text_arg(&a[0]).split('-').next(), Some("tr" | "az"));
-    let letters = turkic.iter().filter(|_| is_turkic);
-    Ok(Value::text(change(&letters.fold(text_arg(&a[1]).to_owned(), |text, (from, to)| text.replace(*from, to)))))
+/// The counterparts of the functions and operators that depend on a collation's letters.
+const ON_LETTERS: &str = "_collated_lower _collated_upper _collated_initcap _collated_substring _collated_~~* \
+    _collated_!~~* _collated_~ _collated_!~ _collated_~* _collated_!~* _collated_regexp_count _collated_regexp_instr \
+    _collated_regexp_like _collated_regexp_match _collated_regexp_matches _collated_regexp_replace \
+    _collated_regexp_split_to_array _collated_regexp_split_to_table _collated_regexp_substr";
+
+/// Returns the counterpart that takes a locale first, if the overload depends on a collation's letters.
+pub(super) fn with_locale(function: &Function) -> Option<Function> {
+    let text = Parameter::Exactly(Type::Text);
+    let takes_text = function.parameters.iter().take(2).all(|it| *it == text);
+    let name =
+        ON_LETTERS.split(' ').find(|name| takes_text && name.strip_prefix("_collated_") == Some(function.name))?;
+    let body = match function.body {
+        Implementation::Scalar(body) => Implementation::CollatedScalar(body),
+        Implementation::Set(body) => Implementation::CollatedSet(body),
+        _ => return None,
+    };
+    let parameters = [text].into_iter().chain(function.parameters.clone()).collect();
+    Some(Function { name, parameters, body, since_version: 7, ..function.clone() })
 }
 
 pub(super) const VERSION_7_FUNCTIONS: &[Entry] = &[
@@ -141,8 +155,4 @@ pub(super) const VERSION_7_FUNCTIONS: &[Entry] = &[
         extreme(a, call, Ordering::Greater)
     })
     .non_strict(),
-    Entry::scalar("_collated_lower", "text text", "text", |a, _| {
-        change_case(a, &[('I', "ı"), ('İ', "i")], str::to_lowercase)
-    }),
-    Entry::scalar("_collated_upper", "text text", "text", |a, _| change_case(a, &[('i', "İ")], str::to_uppercase)),
 ];

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::entry::{Call, Function, Implementation, Parameter, ScalarFn, Volatility};
-use crate::datum::{Type, Value};
+use crate::datum::{BaseType, Type, Value};
 use crate::error::Result;
 
 const OPERATORS: [(&str, ScalarFn); 7] = [
@@ -91,7 +91,8 @@ pub(super) fn comparison_operators() -> Vec<Function> {
             });
         }
     };
-    for ty in Type::all().filter(own).filter(|ty| ty.kind().is_none()) {
+    let is_ordered = |base: BaseType| !matches!(base, BaseType::Point | BaseType::Regrole);
+    for ty in Type::all().filter(own).filter(|ty| ty.kind().is_none() || ty.base_type().is_some_and(is_ordered)) {
         add(Parameter::Exactly(ty.clone()), Parameter::Exactly(ty), &OPERATORS);
     }
     add(Parameter::Exactly(Type::Float4), Parameter::Exactly(Type::Float8), &OPERATORS);

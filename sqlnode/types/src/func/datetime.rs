@@ -7,7 +7,7 @@ use super::datetime_fields::{session_zone, truncate_to_unit, zone_named};
 use super::entry::{Call, Entry};
 use crate::datum::calendar::{
     CivilDateTime, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, add_interval, check_date_range,
-    check_timestamp_range, days_from_date, days_in_month, is_finite, out_of_range,
+    check_timestamp_range, days_from_date, days_in_month, is_finite, out_of_range, parse_offset,
 };
 use crate::datum::{Interval, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
@@ -36,14 +36,15 @@ fn interval_scale(a: &Interval, scale: impl Fn(f64) -> f64) -> Result<Interval> 
     let error = || out_of_range("interval");
     let months = scale(f64::from(a.months));
     let days = scale(f64::from(a.days));
-    if !scale(1.0).is_finite() || months.abs() > f64::from(i32::MAX) || days.abs() > f64::from(i32::MAX) {
+    let fits = |field: f64| (f64::from(i32::MIN)..-f64::from(i32::MIN)).contains(&field);
+    if !fits(months) || !fits(days) {
         return Err(error());
     }
     let month_rest = ((months - months.trunc()) * 30.0 * 1e6).round() / 1e6;
     let day_rest = ((days - days.trunc() + month_rest - month_rest.trunc()) * 86_400.0 * 1e6).round();
     let whole_days = days.trunc() + month_rest.trunc() + (day_rest / DAY_MICROS as f64).trunc();
     let micros = (scale(a.micros as f64) + day_rest % DAY_MICROS as f64).round_ties_even();
-    if micros.abs() >= 9.2e18 || whole_days.abs() > f64::from(i32::MAX) {
+    if !(i64::MIN as f64..i64::MAX as f64).contains(&micros) || !fits(whole_days) {
         return Err(error());
     }
     Ok(Interval { months: months.trunc() as i32, days: whole_days as i32, micros: micros as i64 })
@@ -98,10 +99,10 @@ pub(super) fn add_interval_in_zone(zone: &Zone, time: i64, step: &Interval) -> R
     }
     // Without days or months, skip the conversion to local time, which is ambiguous in the repeated hour at the end of
     // daylight saving time.
-    let moved = match (step.months, step.days) {
-        (0, 0) => time,
-        _ => zone.to_utc(add_interval(zone.to_local(time), &Interval { micros: 0, ..*step })?),
-    };
+    let mut moved = time;
+    for (months, days) in [(step.months, 0), (0, step.days)].into_iter().filter(|part| *part != (0, 0)) {
+        moved = zone.to_utc(add_interval(zone.to_local(moved), &Interval { months, days, micros: 0 })?);
+    }
     add_interval(moved, &Interval { months: 0, days: 0, micros: step.micros })
 }
 
@@ -250,7 +251,11 @@ pub(super) fn clock_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 /// Rounds the current time to a given precision, for `current_timestamp(digits)` and similar functions.
-fn now_with_precision(now: fn(&[Value], &Call<'_>) -> Result<Value>, a: &[Value], call: &Call<'_>) -> Result<Value> {
+pub(super) fn now_with_precision(
+    now: fn(&[Value], &Call<'_>) -> Result<Value>,
+    a: &[Value],
+    call: &Call<'_>,
+) -> Result<Value> {
     let digits = u8::try_from(int_arg(&a[0])).map_err(|_| invalid_parameter_error("precision must not be negative"))?;
     let ty = call.result.with_fraction(digits).unwrap_or_else(|| call.result.clone());
     crate::datum::cast(&now(&[], call)?, call.result, &ty, crate::datum::CastContext::Explicit, call.context)
@@ -289,11 +294,11 @@ fn age_from_today(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn to_timestamp(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let seconds = float_arg(&a[0]);
-    let micros = (seconds * 1e6).round() - UNIX_OFFSET_SECONDS as f64 * 1e6;
+    let micros = ((seconds - UNIX_OFFSET_SECONDS as f64) * 1e6).round_ties_even();
     if seconds.is_infinite() {
         return Ok(Value::Timestamptz(if seconds > 0.0 { i64::MAX } else { i64::MIN }));
     }
-    if seconds.is_nan() || micros.abs() > 9.2e18 {
+    if seconds.is_nan() {
         return Err(out_of_range("timestamp"));
     }
     Ok(Value::Timestamptz(CivilDateTime::from_timestamp(micros as i64).timestamp_micros()?))
@@ -301,6 +306,9 @@ fn to_timestamp(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 fn at_time_zone(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let zone = match &a[0] {
+        Value::Interval(offset) if (offset.months, offset.days) != (0, 0) => {
+            return Err(invalid_parameter_error("interval time zone must not include months or days"));
+        }
         Value::Interval(offset) => Zone::Fixed((offset.micros / SECOND_MICROS) as i32),
         name => zone_named(text_arg(name))?,
     };
@@ -316,18 +324,13 @@ fn at_time_zone(a: &[Value], call: &Call<'_>) -> Result<Value> {
 fn make_date(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let (year, month, day) = (int_arg(&a[0]), int_arg(&a[1]), int_arg(&a[2]));
     let year_zero = if year < 0 { year + 1 } else { year };
-    if year == 0
-        || !(1..=12).contains(&month)
-        || day < 1
-        || day > days_in_month(year_zero, month)
-        || year.abs() > 5_000_000
-    {
+    if year == 0 || !(1..=12).contains(&month) || day < 1 || day > days_in_month(year_zero, month) {
         return Err(SqlError::new(
             SqlState::DATETIME_FIELD_OVERFLOW,
             format!("date field value out of range: {year}-{month:02}-{day:02}"),
         ));
     }
-    Ok(Value::Date(days_from_date(year_zero, month, day) as i32))
+    Ok(Value::Date(check_date_range(days_from_date(year_zero, month, day))?))
 }
 
 /// Converts hour, minute and seconds to microseconds since midnight.
@@ -363,6 +366,12 @@ fn make_timestamp(a: &[Value], call: &Call<'_>) -> Result<Value> {
 fn make_timestamptz(a: &[Value], call: &Call<'_>) -> Result<Value> {
     // In `make_timestamptz` a positive offset is east of UTC, unlike in `AT TIME ZONE`.
     let zone = match a.get(6).map(text_arg) {
+        Some(name)
+            if name.starts_with(|c: char| c.is_ascii_digit())
+                || (name.starts_with(['+', '-']) && parse_offset(name).is_none()) =>
+        {
+            return Err(invalid_parameter_error(format!("invalid numeric time zone: \"{name}\"")));
+        }
         Some(name) => Zone::by_name(name)
             .ok_or_else(|| invalid_parameter_error(format!("time zone \"{name}\" not recognized")))?,
         None => session_zone(call),
@@ -432,6 +441,8 @@ fn justified_days(span: &Interval) -> Result<Interval> {
 
 /// Implements `justify_interval`: normalizes hours and days, and gives all fields the same sign.
 fn justified(span: &Interval) -> Result<Interval> {
+    // Moving days to months first leaves room for the days that the hours add.
+    let span = if i64::from(span.days.signum()) == span.micros.signum() { &justified_days(span)? } else { span };
     let mut span = justified_days(&justified_hours(span)?)?;
     let later_negative = |span: &Interval| span.days < 0 || (span.days == 0 && span.micros < 0);
     let later_positive = |span: &Interval| span.days > 0 || (span.days == 0 && span.micros > 0);

@@ -4,7 +4,6 @@ use super::arguments::{interval_arg, invalid_parameter_error, raw_time_arg, text
 use super::entry::{Call, Entry};
 use crate::datum::calendar::{
     CivilDateTime, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, date_from_days, days_from_date, is_finite,
-    out_of_range,
 };
 use crate::datum::zoned_time::ZonedTime;
 use crate::datum::{Interval, Numeric, Type, Value};
@@ -19,7 +18,7 @@ pub(super) fn zone_named(name: &str) -> Result<Zone> {
 }
 
 /// Returns the day number of the Monday that starts a year's first ISO week.
-fn iso_year_start(year: i64) -> i64 {
+pub(super) fn iso_year_start(year: i64) -> i64 {
     let fourth = days_from_date(year, 1, 4);
     fourth - days_since_monday(fourth)
 }
@@ -38,8 +37,12 @@ pub(super) fn iso_week(days: i64) -> (i64, i64) {
 /// Returns a unit's canonical name: `years`, `yr` and `y` all give `year`.
 fn canonical_unit_name(name: &str) -> Option<&'static str> {
     Some(match name {
-        "microseconds" | "microsecond" | "microsecon" | "usec" | "usecs" | "us" => "microseconds",
-        "milliseconds" | "millisecond" | "millisecon" | "msec" | "msecs" | "ms" => "milliseconds",
+        "microseconds" | "microsecond" | "microsecon" | "usecond" | "useconds" | "usec" | "usecs" | "us" => {
+            "microseconds"
+        }
+        "milliseconds" | "millisecond" | "millisecon" | "msecond" | "mseconds" | "msec" | "msecs" | "ms" => {
+            "milliseconds"
+        }
         "second" | "seconds" | "sec" | "secs" | "s" => "second",
         "minute" | "minutes" | "min" | "mins" | "m" => "minute",
         "hour" | "hours" | "hr" | "hrs" | "h" => "hour",
@@ -73,8 +76,7 @@ fn unit_error(name: &str, ty: &Type) -> SqlError {
 }
 
 /// Extracts a field from a local timestamp, or returns `None` for an unknown field.
-fn timestamp_field(name: &str, local: i64) -> Option<Numeric> {
-    let civil = CivilDateTime::from_timestamp(local);
+fn timestamp_field(name: &str, civil: CivilDateTime) -> Option<Numeric> {
     let days = civil.days_since_2000();
     let whole = |value: i64| Some(Numeric::from(value));
     let shown_year = if civil.year > 0 { civil.year } else { civil.year - 1 };
@@ -100,7 +102,7 @@ fn timestamp_field(name: &str, local: i64) -> Option<Numeric> {
         "julian" => {
             let noon = Numeric::from(days + 2_451_545);
             let fraction = Numeric::from(civil.micros).divide(&Numeric::from(DAY_MICROS)).ok()?;
-            if civil.micros == 0 { Some(noon) } else { noon.add(&fraction).ok() }
+            noon.add(&fraction).ok()
         }
         _ => None,
     }
@@ -169,6 +171,11 @@ fn extract_field(a: &[Value], call: &Call<'_>) -> Result<Option<Numeric>> {
         Value::Date(days) => *days == i32::MAX || *days == i32::MIN,
         _ => false,
     };
+    let is_of_time = || name != "epoch" && time_of_day_field(name, 0).or(offset_field(name, 0)).is_some();
+    // EXTRACT rejects time fields on a date, but `date_part` accepts them because it casts to a timestamp.
+    if matches!(value, Value::Date(_)) && is_of_time() && *call.result != Type::Float8 {
+        return Err(unit_error(&given, &call.types[1]));
+    }
     if infinite {
         // For an infinite input, monotonically increasing fields are infinite and the others are NULL.
         let grows = ["epoch", "year", "isoyear", "decade", "century", "millennium", "julian"].contains(&name);
@@ -186,15 +193,16 @@ fn extract_field(a: &[Value], call: &Call<'_>) -> Result<Option<Numeric>> {
         Value::Timestamptz(t) if name == "epoch" => Some(unix_epoch_seconds(*t)),
         Value::Timestamptz(t) => {
             let zone = session_zone(call);
-            offset_field(name, zone.offset_at(*t)).or_else(|| timestamp_field(name, zone.to_local(*t)))
+            offset_field(name, zone.offset_at(*t))
+                .or_else(|| timestamp_field(name, CivilDateTime::from_timestamp(zone.to_local(*t))))
         }
         Value::Timestamp(t) if name == "epoch" => Some(unix_epoch_seconds(*t)),
-        Value::Timestamp(t) => timestamp_field(name, *t),
+        Value::Timestamp(t) => timestamp_field(name, CivilDateTime::from_timestamp(*t)),
         Value::Date(days) if name == "epoch" => Some(Numeric::from((i64::from(*days)) * 86_400 + UNIX_OFFSET_SECONDS)),
-        // EXTRACT rejects time fields on a date, but `date_part` accepts them because it casts to a timestamp.
-        Value::Date(_) if time_of_day_field(name, 0).is_some() && *call.result != Type::Float8 => None,
+        Value::Date(days) if name == "julian" => Some(Numeric::from(i64::from(*days) + 2_451_545)),
         Value::Date(days) => {
-            timestamp_field(name, i64::from(*days).checked_mul(DAY_MICROS).ok_or_else(|| out_of_range("timestamp"))?)
+            let (year, month, day) = date_from_days(i64::from(*days));
+            timestamp_field(name, CivilDateTime { year, month, day, micros: 0 })
         }
         _ => None,
     };

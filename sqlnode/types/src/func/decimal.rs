@@ -199,11 +199,16 @@ fn power_error(message: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION, message)
 }
 
+fn small_integer(number: &Numeric) -> Option<i64> {
+    number.to_i64().filter(|whole| i32::try_from(*whole).is_ok() && Numeric::from(*whole) == *number)
+}
+
 /// Raises `base` to `exponent`, by repeated multiplication if the exponent is an integer.
 pub(super) fn power(base: &Numeric, exponent: &Numeric, context: &EvalContext<'_>) -> Result<Numeric> {
     if exponent.signum() == 0 && !exponent.is_nan() || base == &Numeric::from(1) {
         let finite = matches!((base, exponent), (Numeric::Finite { .. }, Numeric::Finite { .. }));
-        return if finite { Numeric::from(1).round(16.max(base.scale()) as i32) } else { Ok(Numeric::from(1)) };
+        let scale = base.scale().max(if small_integer(exponent).is_some() { 0 } else { exponent.scale() });
+        return if finite { Numeric::from(1).round(result_scale(0.0, scale) as i32) } else { Ok(Numeric::from(1)) };
     }
     if base.signum() == 0 && !base.is_nan() && exponent.signum() < 0 {
         return Err(power_error("zero raised to a negative power is undefined"));
@@ -217,7 +222,7 @@ pub(super) fn power(base: &Numeric, exponent: &Numeric, context: &EvalContext<'_
     if base.signum() == 0 {
         return Numeric::zero().round(16.max(base.scale()) as i32);
     }
-    if let (true, Some(count)) = (exponent.truncate(0)? == *exponent, exponent.to_i64()) {
+    if let Some(count) = small_integer(exponent) {
         return integer_power(base, count, 16.max(base.scale()), context);
     }
     if base.signum() < 0 {

@@ -3,6 +3,7 @@
 //! Each function module exports a table of [`Entry`]. Argument and result types use PostgreSQL's names (`"text int4"`),
 //! including the pseudo-types `anyelement`, `anyarray` and `any`. The last argument may be prefixed with `variadic`.
 
+use super::letters::Letters;
 use crate::context::EvalContext;
 use crate::datum::{Type, Value};
 use crate::error::Result;
@@ -44,6 +45,7 @@ pub(super) struct Call<'a> {
     pub(super) context: &'a EvalContext<'a>,
     pub(super) types: &'a [Type],
     pub(super) result: &'a Type,
+    pub(super) letters: Letters,
 }
 
 /// The implementation of a built-in function.
@@ -52,6 +54,9 @@ pub(super) enum Implementation {
     Scalar(ScalarFn),
     Aggregate(AggregateFn),
     Set(SetFn),
+    /// The first argument is a locale, which the function receives as [`Call::letters`].
+    CollatedScalar(ScalarFn),
+    CollatedSet(SetFn),
 }
 
 /// The static declaration of one function or operator overload.

@@ -1,20 +1,22 @@
-//! Functions that report on the clock, time zones and indexes.
+//! Functions that report on the clock, time zones, roles and indexes.
 
-use super::arguments::{array_arg, int_arg, raw_time_arg, text_arg};
+use super::arguments::{array_arg, int_arg, text_arg};
 use super::datetime::clock_time;
 use super::entry::{Call, Entry, Rows};
 use super::outputs::records;
 use super::time_template::timestamptz_to_char;
-use crate::datum::calendar::to_jiff_timestamp;
-use crate::datum::time_zone::zone_abbreviation;
+use crate::datum::base::role;
+use crate::datum::calendar::{Zone, to_jiff_timestamp, zone_abbreviations};
 use crate::datum::{Interval, SECOND_MICROS, Type, Value, encode_text};
-use crate::error::Result;
+use crate::error::{Result, SqlState};
+
+const DAYLIGHT_ABBREVIATIONS: &str = "\
+    ACDT ACSST ADT AEDT AESST AKDT ALMST AWSST AZOST BDST BRST BST CADT CDT CEST CETDST CHADT CLST CLT EASST EAST \
+    EDT EEST EETDST EGST FJST FNST IDT KDT KGST LHDT MDT MEST MESZ METDST MSD MUST NDT NZDT PDT PKST PMDT PYST \
+    SADT ULAST UYST UZST WADT WDT WETDST WGST YEKST";
 
 fn time_of_day(_: &[Value], call: &Call<'_>) -> Result<Value> {
-    let now = clock_time(&[], call)?;
-    let zone = zone_abbreviation(call.context.time_zone, raw_time_arg(&now));
-    let time = timestamptz_to_char(&[now, Value::text("Dy Mon DD HH24:MI:SS.US YYYY")], call)?;
-    Ok(Value::text(format!("{} {zone}", text_arg(&time))))
+    timestamptz_to_char(&[clock_time(&[], call)?, Value::text("Dy Mon DD HH24:MI:SS.US YYYY TZ")], call)
 }
 
 fn time_zone_names(_: &[Value], call: &Call<'_>) -> Result<Rows> {
@@ -32,6 +34,26 @@ fn time_zone_names(_: &[Value], call: &Call<'_>) -> Result<Rows> {
     records("pg_timezone_names", rows, call)
 }
 
+fn time_zone_abbreviations(_: &[Value], call: &Call<'_>) -> Result<Rows> {
+    let rows = zone_abbreviations().filter_map(|name| {
+        let seconds = Zone::by_name(&name)?.offset_at(call.context.transaction_time);
+        let offset = Interval { micros: i64::from(seconds) * SECOND_MICROS, ..Interval::default() };
+        Some([
+            Value::text(&name),
+            Value::Interval(offset),
+            Value::Bool(DAYLIGHT_ABBREVIATIONS.split(' ').any(|it| it == name)),
+        ])
+    });
+    records("pg_timezone_abbrevs", rows, call)
+}
+
+fn to_regrole(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    match role::find(text_arg(&a[0]), call.context.catalog, call.context.store) {
+        Err(error) if error.state == SqlState::UNDEFINED_OBJECT => Ok(Value::Null),
+        found => found,
+    }
+}
+
 fn type_names(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let names: Vec<String> =
         array_arg(&a[0]).values.iter().map(|oid| encode_text(oid, &Type::Regtype, &call.context.text())).collect();
@@ -46,6 +68,8 @@ fn index_property(a: &[Value], call: &Call<'_>) -> Result<Value> {
 pub(super) const VERSION_7_FUNCTIONS: &[Entry] = &[
     Entry::scalar("timeofday", "", "text", time_of_day).volatile(),
     Entry::set_returning("pg_timezone_names", "", "record", time_zone_names).stable(),
+    Entry::set_returning("pg_timezone_abbrevs", "", "record", time_zone_abbreviations).stable(),
+    Entry::scalar("to_regrole", "text", "regrole", to_regrole).stable(),
     Entry::scalar("oidvectortypes", "oidvector", "text", type_names).stable(),
     Entry::scalar("pg_index_has_property", "regclass text", "bool", index_property).stable(),
     Entry::scalar("pg_index_column_has_property", "regclass int4 text", "bool", index_property).stable(),

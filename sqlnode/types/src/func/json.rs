@@ -1,11 +1,13 @@
 //! The operators and functions of `jsonb`.
 
+use std::sync::Arc;
+
 use super::arguments::{array_arg, bool_arg, int_arg, int4_value, invalid_parameter_error, json_arg, text_arg};
 use super::convert::{json_to_sql_text, to_json, to_json_key};
 use super::entry::{Call, Entry};
 use crate::context::try_any;
 use crate::datum::size_limits::SizeCounter;
-use crate::datum::{Json, Value};
+use crate::datum::{Array, Json, Value};
 use crate::error::{Result, SqlError, SqlState};
 
 fn json_or_null(found: Option<&Json>) -> Value {
@@ -126,8 +128,13 @@ fn delete_key(a: &[Value], _: &Call<'_>) -> Result<Value> {
     }))
 }
 
+fn keys_arg(value: &Value) -> Result<Arc<Array>> {
+    let keys = Some(array_arg(value)).filter(|keys| keys.dimensions.len() <= 1);
+    keys.ok_or_else(|| SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"))
+}
+
 fn delete_keys(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    array_arg(&a[1]).values.iter().filter(|key| !key.is_null()).try_fold(a[0].clone(), |json, key| {
+    keys_arg(&a[1])?.values.iter().filter(|key| !key.is_null()).try_fold(a[0].clone(), |json, key| {
         call.context.check_cancel()?;
         delete_key(&[json, key.clone()], call)
     })
@@ -153,14 +160,18 @@ enum Change<'a> {
     Delete,
 }
 
-fn apply_path_edit(json: Json, path: &[&str], what: &Change<'_>) -> Result<Json> {
-    let edit_child = |child: &mut Json, rest: &[&str]| {
-        apply_path_edit(std::mem::replace(child, Json::Null), rest, what).map(|edited| *child = edited)
+/// Applies a change at the rest of a path, of which `depth` elements have been followed.
+fn apply_path_edit(json: Json, path: &[Value], depth: usize, what: &Change<'_>) -> Result<Json> {
+    let edit_child = |child: &mut Json, rest: &[Value]| {
+        apply_path_edit(std::mem::replace(child, Json::Null), rest, depth + 1, what).map(|edited| *child = edited)
     };
     let Some((key, rest)) = path.split_first() else { return Ok(json) };
+    let key = key.as_str().ok_or_else(|| {
+        SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, format!("path element at position {} is null", depth + 1))
+    })?;
     match json {
         Json::Object(mut pairs) => {
-            let at = pairs.iter().position(|pair| pair.0 == *key);
+            let at = pairs.iter().position(|pair| pair.0 == key);
             match (at, rest.is_empty(), what) {
                 (Some(at), false, _) => edit_child(&mut pairs[at].1, rest)?,
                 (Some(at), true, Change::Set { value, .. }) => pairs[at].1 = (*value).clone(),
@@ -179,7 +190,7 @@ fn apply_path_edit(json: Json, path: &[&str], what: &Change<'_>) -> Result<Json>
         }
         Json::Array(mut values) => {
             let index: i64 = key.trim().parse().map_err(|_| {
-                let message = format!("path element at position 1 is not an integer: \"{key}\"");
+                let message = format!("path element at position {} is not an integer: \"{key}\"", depth + 1);
                 SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
             })?;
             let length = values.len() as i64;
@@ -207,7 +218,7 @@ fn apply_path_edit(json: Json, path: &[&str], what: &Change<'_>) -> Result<Json>
 }
 
 fn edit_at_path_arg(a: &[Value], what: &Change<'_>) -> Result<Value> {
-    let path = array_arg(&a[1]);
+    let path = keys_arg(&a[1])?;
     // An empty container is returned unchanged, without validating the path, unless the change can add to it.
     let creates = !matches!(what, Change::Delete | Change::Set { create: false, .. });
     let empty = match json_arg(&a[0]) {
@@ -218,14 +229,11 @@ fn edit_at_path_arg(a: &[Value], what: &Change<'_>) -> Result<Value> {
     if empty && !creates {
         return Ok(a[0].clone());
     }
-    if path.values.iter().any(Value::is_null) {
-        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "path element is null"));
-    }
-    let keys: Vec<&str> = path.values.iter().map(text_arg).collect();
+
     if !matches!(json_arg(&a[0]), Json::Object(_) | Json::Array(_)) {
         return Err(invalid_parameter_error("cannot set path in scalar"));
     }
-    Ok(Value::json(apply_path_edit(json_arg(&a[0]).clone(), &keys, what)?))
+    Ok(Value::json(apply_path_edit(json_arg(&a[0]).clone(), &path.values, 0, what)?))
 }
 
 fn set(a: &[Value], _: &Call<'_>) -> Result<Value> {

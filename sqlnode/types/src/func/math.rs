@@ -1,5 +1,7 @@
 //! Mathematical functions and operators.
 
+use std::f64::consts::LN_2;
+
 use super::arguments::{float_arg, int_arg, numeric_arg, overflow_error};
 use super::arithmetic::{checked_float, int2_remainder, int4_remainder, int8_remainder, numeric_remainder};
 use super::decimal;
@@ -21,6 +23,40 @@ fn absolute(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn float_function(a: &[Value], f: fn(f64) -> f64) -> Result<Value> {
     Ok(Value::Float8(f(float_arg(&a[0]))))
+}
+
+fn convert_angle(a: &[Value], convert: fn(f64) -> f64) -> Result<Value> {
+    let angle = float_arg(&a[0]);
+    checked_float(convert(angle), &[angle], angle == 0.0).map(Value::Float8)
+}
+
+/// From here on, `x * x + 1` rounds to `x * x`.
+const HUGE: f64 = (1 << 28) as f64;
+
+// The standard library's inverse hyperbolic functions overflow, and are less accurate than these identities.
+fn asinh(signed: f64) -> f64 {
+    let (x, root) = (signed.abs(), (signed * signed + 1.0).sqrt());
+    let magnitude = match x {
+        HUGE.. => x.ln() + LN_2,
+        ..=2.0 => (x + x * x / (1.0 + root)).ln_1p(),
+        _ => (2.0 * x + 1.0 / (root + x)).ln(),
+    };
+    magnitude.copysign(signed)
+}
+
+fn acosh(x: f64) -> f64 {
+    let above = x - 1.0;
+    match x {
+        HUGE.. => x.ln() + LN_2,
+        ..=2.0 => (above + (2.0 * above + above * above).sqrt()).ln_1p(),
+        _ => (2.0 * x - 1.0 / (x + (x * x - 1.0).sqrt())).ln(),
+    }
+}
+
+fn atanh(signed: f64) -> f64 {
+    let x = signed.abs();
+    let ratio = if x < 0.5 { 2.0 * x + 2.0 * x * x / (1.0 - x) } else { 2.0 * x / (1.0 - x) };
+    (ratio.ln_1p() / 2.0).copysign(signed)
 }
 
 fn numeric_function(a: &[Value], f: fn(&Numeric) -> Result<Numeric>) -> Result<Value> {
@@ -126,7 +162,7 @@ fn greatest_common_divisor(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn least_common_multiple(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let divisor = int_arg(&greatest_common_divisor(a, call)?);
+    let divisor = if a.iter().any(|it| int_arg(it) == 0) { 0 } else { int_arg(&greatest_common_divisor(a, call)?) };
     let multiple = if divisor == 0 {
         Some(0)
     } else {
@@ -152,13 +188,6 @@ fn factorial(a: &[Value], _: &Call<'_>) -> Result<Value> {
             Ok(Value::Numeric(Numeric::new(product, 0)?))
         }
     }
-}
-
-fn random(_: &[Value], call: &Call<'_>) -> Result<Value> {
-    let mut bytes = [0; 8];
-    call.context.random.fill(&mut bytes);
-    // Use 53 random bits, so that every multiple of 2^-53 in [0, 1) is equally likely.
-    Ok(Value::Float8((u64::from_be_bytes(bytes) >> 11) as f64 / (1u64 << 53) as f64))
 }
 
 fn pi(_: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -351,8 +380,8 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("log10", "float8", "float8", logarithm_10),
     Entry::scalar("log10", "numeric", "numeric", |a, _| numeric_function(a, decimal_logarithm)),
     Entry::scalar("pi", "", "float8", pi),
-    Entry::scalar("degrees", "float8", "float8", |a, _| float_function(a, f64::to_degrees)),
-    Entry::scalar("radians", "float8", "float8", |a, _| float_function(a, f64::to_radians)),
+    Entry::scalar("degrees", "float8", "float8", |a, _| convert_angle(a, |angle| angle / 1f64.to_radians())),
+    Entry::scalar("radians", "float8", "float8", |a, _| convert_angle(a, f64::to_radians)),
     Entry::scalar("sin", "float8", "float8", |a, _| apply_trig_function(a, f64::sin)),
     Entry::scalar("cos", "float8", "float8", |a, _| apply_trig_function(a, f64::cos)),
     Entry::scalar("tan", "float8", "float8", |a, _| apply_trig_function(a, f64::tan)),
@@ -360,9 +389,9 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("sinh", "float8", "float8", |a, _| float_function(a, f64::sinh)),
     Entry::scalar("cosh", "float8", "float8", |a, _| float_function(a, f64::cosh)),
     Entry::scalar("tanh", "float8", "float8", |a, _| float_function(a, f64::tanh)),
-    Entry::scalar("asinh", "float8", "float8", |a, _| float_function(a, f64::asinh)),
-    Entry::scalar("acosh", "float8", "float8", |a, _| apply_in_domain(a, |x| x >= 1.0, f64::acosh)),
-    Entry::scalar("atanh", "float8", "float8", |a, _| apply_in_domain(a, |x| x.abs() <= 1.0, f64::atanh)),
+    Entry::scalar("asinh", "float8", "float8", |a, _| float_function(a, asinh)),
+    Entry::scalar("acosh", "float8", "float8", |a, _| apply_in_domain(a, |x| x >= 1.0, acosh)),
+    Entry::scalar("atanh", "float8", "float8", |a, _| apply_in_domain(a, |x| x.abs() <= 1.0, atanh)),
     Entry::scalar("asin", "float8", "float8", |a, _| apply_in_domain(a, |x| x.abs() <= 1.0, f64::asin)),
     Entry::scalar("acos", "float8", "float8", |a, _| apply_in_domain(a, |x| x.abs() <= 1.0, f64::acos)),
     Entry::scalar("atan", "float8", "float8", |a, _| float_function(a, f64::atan)),
@@ -372,5 +401,5 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("scale", "numeric", "int4", scale),
     Entry::scalar("min_scale", "numeric", "int4", min_scale),
     Entry::scalar("trim_scale", "numeric", "numeric", trim_scale),
-    Entry::scalar("random", "", "float8", random).volatile(),
+    Entry::scalar("random", "", "float8", super::random::random).volatile(),
 ];

@@ -12,6 +12,7 @@
 
 use super::arguments::{check_template_size, float_arg, numeric_arg, text_arg};
 use super::entry::{Call, Entry};
+use super::time_template::{Case, ordinal_suffix};
 use crate::datum::{Numeric, Value};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -34,6 +35,12 @@ pub(super) enum TemplateItem {
     Plus,
     /// `L`: the currency symbol, printed as a space because no locale defines one.
     Currency,
+    /// `TH`: the ordinal suffix of a positive integer.
+    Ordinal(Case),
+    /// `RN`: a Roman numeral.
+    Roman(Case),
+    /// `EEEE`: scientific notation, which ignores the other items.
+    Exponent,
     Literal(char),
 }
 
@@ -69,6 +76,12 @@ pub(super) struct Template {
     zero_to: usize,
 }
 
+impl Template {
+    fn is_roman(&self) -> bool {
+        self.items.iter().any(|item| matches!(item, TemplateItem::Roman(_)))
+    }
+}
+
 fn syntax_error(message: &str) -> SqlError {
     SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
@@ -91,7 +104,7 @@ pub(super) fn parse_template(template: &str) -> Result<Template> {
         zero_to: 0,
     };
     let mut rest = template;
-    let (mut point, mut shifting, mut anchor) = (false, false, None);
+    let (mut point, mut shifting, mut is_scientific, mut anchor) = (false, false, false, None);
     while let Some(first) = rest.chars().next() {
         let pattern = KEYWORDS
             .iter()
@@ -103,6 +116,11 @@ pub(super) fn parse_template(template: &str) -> Result<Template> {
             _ => "",
         });
         rest = &rest[if pattern.is_empty() { first.len_utf8() } else { pattern.len() }..];
+        let case = if first.is_lowercase() { Case::Lower } else { Case::Upper };
+        if is_scientific && !pattern.is_empty() {
+            return Err(syntax_error("\"EEEE\" must be the last pattern used"));
+        }
+        is_scientific |= pattern == "EEEE";
         match pattern {
             "9" | "0" => {
                 if parsed.sign == SignPlacement::Angles {
@@ -156,9 +174,18 @@ pub(super) fn parse_template(template: &str) -> Result<Template> {
             "PL" => parsed.items.push(TemplateItem::Plus),
             "L" => parsed.items.push(TemplateItem::Currency),
             "B" | "C" | "SP" => {}
-            "EEEE" | "RN" | "TH" => {
-                return Err(SqlError::unsupported(format!("\"{pattern}\" in a number's template")));
+            "EEEE"
+                if shifting
+                    || !parsed.fill
+                    || parsed.sign != SignPlacement::Before
+                    || parsed.is_roman()
+                    || parsed.items.contains(&TemplateItem::Plus) =>
+            {
+                return Err(syntax_error("\"EEEE\" is incompatible with other formats"));
             }
+            "EEEE" => parsed.items.push(TemplateItem::Exponent),
+            "RN" => parsed.items.push(TemplateItem::Roman(case)),
+            "TH" => parsed.items.push(TemplateItem::Ordinal(case)),
             _ if first == '"' => {
                 let mut chars = rest.chars();
                 while let Some(c) = chars.next() {
@@ -207,6 +234,7 @@ fn fill_template(template: &Template, printed: &str, places: usize) -> String {
         SignPlacement::Placed => None,
         sign => Some(sign),
     };
+    let is_ordinal = !negative && point.is_none() && !template.items.contains(&TemplateItem::Point);
     let angles = sign == Some(SignPlacement::Angles);
     let places_all = template.whole + places + usize::from(template.items.contains(&TemplateItem::Point));
     let (mut out, mut place, mut at, mut in_number) = (String::new(), 0, 0, false);
@@ -261,14 +289,67 @@ fn fill_template(template: &Template, printed: &str, places: usize) -> String {
             TemplateItem::Plus if !negative => out.push('+'),
             TemplateItem::Comma | TemplateItem::Minus | TemplateItem::Plus => out.push_str(plus),
             TemplateItem::Currency => out.push(' '),
+            TemplateItem::Ordinal(case) if is_ordinal => out.push_str(&case.apply_to(ordinal_suffix(whole))),
+            TemplateItem::Ordinal(_) | TemplateItem::Roman(_) | TemplateItem::Exponent => {}
             TemplateItem::Literal(c) => out.push(*c),
         }
     }
     out
 }
 
+fn write_roman(template: &Template, number: Option<i64>) -> String {
+    const SYMBOLS: [&str; 13] = ["M", "CM", "D", "CD", "C", "XC", "L", "XL", "X", "IX", "V", "IV", "I"];
+    const VALUES: [i64; 13] = [1000, 900, 500, 400, 100, 90, 50, 40, 10, 9, 5, 4, 1];
+    const WIDTH: usize = 15;
+    let numeral = match number {
+        Some(mut rest @ 1..4000) => SYMBOLS.iter().zip(VALUES).fold(String::new(), |numeral, (symbol, value)| {
+            let count = rest / value;
+            rest %= value;
+            numeral + &symbol.repeat(count as usize)
+        }),
+        _ => "#".repeat(WIDTH),
+    };
+    let numeral = if template.fill { format!("{numeral:>WIDTH$}") } else { numeral };
+    let write = |item: &TemplateItem| match item {
+        TemplateItem::Roman(case) => case.apply_to(&numeral),
+        TemplateItem::Literal(c) => c.to_string(),
+        _ => String::new(),
+    };
+    template.items.iter().map(write).collect()
+}
+
+/// Formats a mantissa and an exponent, or `None` for a number that is not finite.
+fn write_scientific(template: &Template, parts: Option<(&str, i64)>) -> String {
+    match parts {
+        Some((mantissa, exponent)) => {
+            format!("{}{mantissa}e{exponent:+03}", if mantissa.starts_with('-') { "" } else { " " })
+        }
+        None => format!(" {}.{}", "#".repeat(template.whole), "#".repeat(template.places + 4)),
+    }
+}
+
+fn write_scientific_numeric(template: &Template, number: &Numeric) -> Result<String> {
+    let Numeric::Finite { digits, scale } = number else { return Ok(write_scientific(template, None)) };
+    let text = digits.to_string();
+    let (first, rest) = text.split_at(1 + usize::from(number.signum() < 0));
+    let exponent = if number.signum() == 0 { 0 } else { rest.len() as i64 - i64::from(*scale) };
+    let mantissa = Numeric::parse(&format!("{first}.{}", &rest[..rest.len().min(template.places + 1)]))?;
+    let mantissa = mantissa.unwrap_or(Numeric::NaN).round(template.places as i32)?;
+    Ok(write_scientific(template, Some((&mantissa.to_string(), exponent))))
+}
+
 fn numeric_to_char(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let template = parse_template(text_arg(&a[1]))?;
+    if template.is_roman() {
+        return Ok(Value::text(write_roman(&template, numeric_arg(&a[0]).to_i64())));
+    }
+    if template.items.contains(&TemplateItem::Exponent) {
+        return Ok(Value::text(match a[0] {
+            Value::Int4(number) => write_float(&template, number.into(), FLOAT8_DIGITS),
+            _ => write_scientific_numeric(&template, &numeric_arg(&a[0]))?,
+        }));
+    }
+
     let shifted = numeric_arg(&a[0]).multiply(&Numeric::new(num_bigint::BigInt::from(10u8).pow(template.shift), 0)?)?;
     let printed = shifted.round(template.places as i32)?.to_string();
     Ok(Value::text(fill_template(&template, &printed, template.places)))
@@ -288,6 +369,16 @@ fn float8_to_char(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 /// Formats a float with at most `digits` significant digits.
 fn write_float(template: &Template, value: f64, digits: usize) -> String {
+    if template.is_roman() {
+        return write_roman(template, Some(value.round_ties_even() as i64));
+    }
+    if template.items.contains(&TemplateItem::Exponent) {
+        let text = format!("{value:.*e}", template.places);
+        return write_scientific(
+            template,
+            text.split_once('e').and_then(|(mantissa, exponent)| Some((mantissa, exponent.parse().ok()?))),
+        );
+    }
     let print = |places: usize| match value {
         value if value.is_nan() => "NaN".to_string(),
         value if value.is_infinite() => if value > 0.0 { "Infinity" } else { "-Infinity" }.to_string(),

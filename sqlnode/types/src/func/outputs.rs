@@ -7,7 +7,8 @@ use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Record, Type, Value};
 use crate::error::Result;
 
-const OUTPUTS: [(&str, &str); 5] = [
+const OUTPUTS: [(&str, &str); 6] = [
+    ("pg_timezone_abbrevs", "abbrev text, utc_offset interval, is_dst bool"),
     ("pg_timezone_names", "name text, abbrev text, utc_offset interval, is_dst bool"),
     (
         "ts_debug",

@@ -5,7 +5,7 @@ use super::registry::ResolvedFunction;
 use crate::datum::Type;
 
 /// Functions and operators that take text, but see the padding of a `char(n)` as their first argument.
-const OBSERVING: [&str; 9] = ["~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*", "octet_length"];
+const OBSERVING: [&str; 10] = ["bpcharsend", "~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*", "octet_length"];
 /// Functions that print the values of any type.
 const PRINTING: [&str; 16] = [
     "concat",
@@ -33,7 +33,8 @@ pub(super) fn keep_padding(mut function: ResolvedFunction, given: &[Type]) -> Re
     for (at, ty) in given.iter().map(Type::without_domain).enumerate() {
         let padded @ Type::Char(Some(_)) = ty.element().unwrap_or(ty) else { continue };
         let is_uncast = function.arguments[at] == ty.base();
-        if at == 0 && OBSERVING.contains(&function.name) {
+        let (name, first) = function.name.strip_prefix("_collated_").map_or((function.name, 0), |name| (name, 1));
+        if at == first && OBSERVING.contains(&name) {
             function.since_version = function.since_version.max(6);
         } else if is_uncast && PASSING.contains(&function.name) {
             let is_array = function.result.element().is_some();

@@ -1,6 +1,7 @@
 //! The functions and operators for LIKE, SIMILAR TO and regular expressions.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use super::arguments::{
     bytes_arg, check_result_size, int_arg, int4_value, invalid_parameter_error, padded_arg, text_arg,
@@ -17,33 +18,29 @@ enum LikeToken {
     Exactly(char),
     AnyOne,
     AnyMany,
+    /// A backslash at the end, which is an error only if the match reaches it.
+    LoneEscape,
 }
 
-fn parse_like(pattern: &str, fold: bool) -> Result<Vec<LikeToken>> {
-    let mut steps = Vec::new();
-    let mut chars = pattern.chars();
-    let lower = |c: char| if fold { c.to_lowercase().next().unwrap_or(c) } else { c };
+fn parse_like(pattern: &str) -> Vec<LikeToken> {
+    let (mut steps, mut chars) = (Vec::new(), pattern.chars());
     while let Some(c) = chars.next() {
         steps.push(match c {
-            '\\' => LikeToken::Exactly(lower(chars.next().ok_or_else(|| {
-                SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
-            })?)),
+            '\\' => chars.next().map_or(LikeToken::LoneEscape, LikeToken::Exactly),
             '%' => LikeToken::AnyMany,
             '_' => LikeToken::AnyOne,
-            c => LikeToken::Exactly(lower(c)),
+            c => LikeToken::Exactly(c),
         });
     }
-    Ok(steps)
+    steps
 }
 
 /// Matches a LIKE pattern greedily, backtracking only to the last `%`. Takes O(text × pattern) time.
-fn like(subject: &str, pattern: &str, fold: bool, context: &EvalContext<'_>) -> Result<bool> {
-    if !fold && !pattern.bytes().any(|byte| matches!(byte, b'_' | b'\\')) {
+fn like(subject: &str, pattern: &str, context: &EvalContext<'_>) -> Result<bool> {
+    if !pattern.bytes().any(|byte| matches!(byte, b'_' | b'\\')) {
         return Ok(has_parts_in_order(subject, pattern));
     }
-    let steps = parse_like(pattern, fold)?;
-    let lower = |c: char| if fold { c.to_lowercase().next().unwrap_or(c) } else { c };
-    let subject: Vec<char> = subject.chars().map(lower).collect();
+    let (steps, subject) = (parse_like(pattern), Vec::from_iter(subject.chars()));
     let (mut at, mut step) = (0, 0);
     let mut back: Option<(usize, usize)> = None;
     while at < subject.len() {
@@ -51,6 +48,10 @@ fn like(subject: &str, pattern: &str, fold: bool, context: &EvalContext<'_>) -> 
             Some(LikeToken::AnyMany) => {
                 back = Some((at, step));
                 step += 1;
+            }
+            Some(LikeToken::LoneEscape) => {
+                let message = "LIKE pattern must not end with escape character";
+                return Err(SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, message));
             }
             Some(LikeToken::AnyOne) => (at, step) = (at + 1, step + 1),
             Some(LikeToken::Exactly(c)) if *c == subject[at] => (at, step) = (at + 1, step + 1),
@@ -76,7 +77,12 @@ fn has_parts_in_order(subject: &str, pattern: &str) -> bool {
 }
 
 fn matches_like(a: &[Value], call: &Call<'_>, fold: bool, wanted: bool) -> Result<Value> {
-    Ok(Value::Bool(like(&padded_arg(a, call), text_arg(&a[1]), fold, call.context)? == wanted))
+    let (subject, pattern) = (padded_arg(a, call), text_arg(&a[1]));
+    let matches = match fold {
+        true => like(&call.letters.lowercase(&subject), &call.letters.lowercase(pattern), call.context)?,
+        false => like(&subject, pattern, call.context)?,
+    };
+    Ok(Value::Bool(matches == wanted))
 }
 
 /// Returns the single character of an ESCAPE string, or `None` if the string is empty.
@@ -167,10 +173,23 @@ fn similar_to_escape(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::text(out))
 }
 
+/// Turns each byte into the character with that code.
+fn latin(bytes: &Value) -> String {
+    bytes_arg(bytes).iter().map(|byte| char::from(*byte)).collect()
+}
+
+fn like_escape_bytes(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let pattern = like_escape(&[Value::text(latin(&a[0])), Value::text(latin(&a[1]))], call)?;
+    Ok(Value::Bytea(text_arg(&pattern).chars().map(|c| c as u8).collect()))
+}
+
 /// Implements LIKE for bytea, where `%`, `_` and backslash are the ASCII bytes.
 fn like_bytes(a: &[Value], call: &Call<'_>, wanted: bool) -> Result<Value> {
-    let latin = |value: &Value| bytes_arg(value).iter().map(|byte| char::from(*byte)).collect::<String>();
-    Ok(Value::Bool(like(&latin(&a[0]), &latin(&a[1]), false, call.context)? == wanted))
+    Ok(Value::Bool(like(&latin(&a[0]), &latin(&a[1]), call.context)? == wanted))
+}
+
+pub(super) fn compile(pattern: &str, flags: &str, call: &Call<'_>) -> Result<Rc<Pattern>> {
+    Pattern::compile_for(call.letters, pattern, flags, call.context)
 }
 
 /// Reads an optional integer argument of a `regexp_` function, with minimum `least` and default `otherwise`.
@@ -214,7 +233,7 @@ fn nth_match(matches: Matches<'_>, nth: usize) -> Result<Option<Groups>> {
 /// Returns the range of the group that `regexp_substr` or `regexp_instr` selects. Its number follows the argument
 /// `flags_at`.
 fn selected_range(a: &[Value], flags_at: usize, name: &str, call: &Call<'_>) -> Result<Option<Range<usize>>> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, flags_at, name)?, call.context)?;
+    let regex = compile(text_arg(&a[1]), flags_without_g(a, flags_at, name)?, call)?;
     let nth = optional_int_argument(a, 3, "n", 1, 1)?;
     let group = optional_int_argument(a, flags_at + 1, "subexpr", 0, 0)?;
     // A pattern without groups counts as its own first group.
@@ -246,9 +265,7 @@ fn regexp_like(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn matches_regex(a: &[Value], call: &Call<'_>, flags: &str, wanted: bool) -> Result<Value> {
-    Ok(Value::Bool(
-        Pattern::compile(text_arg(&a[1]), flags, call.context)?.is_match(&padded_arg(a, call), call.context)? == wanted,
-    ))
+    Ok(Value::Bool(compile(text_arg(&a[1]), flags, call)?.is_match(&padded_arg(a, call), call.context)? == wanted))
 }
 
 /// Expands a replacement string, in which `\1` is a group, `\&` the whole match and `\\` a backslash.
@@ -274,14 +291,14 @@ fn expand_replacement(template: &str, subject: &str, groups: &Groups, out: &mut 
 
 fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let flags = a.get(3).map_or("", text_arg);
-    let regex = Pattern::compile(text_arg(&a[1]), flags, call.context)?;
+    let regex = compile(text_arg(&a[1]), flags, call)?;
     let which = if flags.contains('g') { None } else { Some(1) };
     replace_matches(a, regex.matches(text_arg(&a[0]), Some(0), call.context)?, which)
 }
 
 /// Implements `regexp_replace(text, pattern, replacement, start, n, flags)`. An `n` of zero replaces all matches.
 fn regexp_replace_from(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let regex = Pattern::compile(text_arg(&a[1]), a.get(5).map_or("", text_arg), call.context)?;
+    let regex = compile(text_arg(&a[1]), a.get(5).map_or("", text_arg), call)?;
     let which = Some(optional_int_argument(a, 4, "n", 0, 1)?).filter(|n| *n > 0);
     replace_matches(a, matches_from(&regex, a, 3, call)?, which)
 }
@@ -309,7 +326,7 @@ fn replace_matches(a: &[Value], matches: Matches<'_>, which: Option<usize>) -> R
 
 /// Implements `regexp_match`: returns the first match's capture groups, or the whole match if there are no groups.
 fn first_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 2, "regexp_match")?, call.context)?;
+    let regex = compile(text_arg(&a[1]), flags_without_g(a, 2, "regexp_match")?, call)?;
     let subject = text_arg(&a[0]);
     let found = nth_match(regex.matches(subject, Some(0), call.context)?, 1)?;
     found.map_or(Ok(Value::Null), |groups| groups_to_array(subject, groups))
@@ -323,7 +340,7 @@ fn groups_to_array(subject: &str, groups: Groups) -> Result<Value> {
 
 fn all_matches(a: &[Value], call: &Call<'_>) -> Result<super::entry::Rows> {
     let (subject, flags) = (text_arg(&a[0]), a.get(2).map_or("", text_arg));
-    let regex = Pattern::compile(text_arg(&a[1]), flags, call.context)?;
+    let regex = compile(text_arg(&a[1]), flags, call)?;
     let limit = if flags.contains('g') { usize::MAX } else { 1 };
     let mut size = SizeCounter::default();
     let found = regex.matches(subject, Some(0), call.context)?.take(limit);
@@ -333,18 +350,12 @@ fn all_matches(a: &[Value], call: &Call<'_>) -> Result<super::entry::Rows> {
 }
 
 fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 3, "regexp_count")?, call.context)?;
+    let regex = compile(text_arg(&a[1]), flags_without_g(a, 3, "regexp_count")?, call)?;
     matches_from(&regex, a, 2, call)?.try_fold(0, |count, found| found.map(|_| count + 1)).map(int4_value)
 }
 
 /// Splits a string at the matches of a regular expression.
-pub(super) fn split_by_regex(
-    subject: &str,
-    pattern: &str,
-    flags: &str,
-    context: &EvalContext<'_>,
-) -> Result<Vec<Value>> {
-    let regex = Pattern::compile(pattern, flags, context)?;
+pub(super) fn split_by_regex(subject: &str, regex: &Pattern, context: &EvalContext<'_>) -> Result<Vec<Value>> {
     let (mut parts, mut size) = (Vec::new(), SizeCounter::default());
     let mut last = 0;
     for found in regex.matches(subject, Some(0), context)? {
@@ -362,12 +373,15 @@ pub(super) fn split_by_regex(
 
 fn split_array(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let flags = flags_without_g(a, 2, "regexp_split_to_array")?;
-    Ok(Value::array(Type::Text, split_by_regex(text_arg(&a[0]), text_arg(&a[1]), flags, call.context)?))
+    Ok(Value::array(
+        Type::Text,
+        split_by_regex(text_arg(&a[0]), &*compile(text_arg(&a[1]), flags, call)?, call.context)?,
+    ))
 }
 
 /// Implements `substring(text FROM pattern)`: returns the first capture group, or the whole match.
 fn substring_regex(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (subject, regex) = (text_arg(&a[0]), Pattern::compile(text_arg(&a[1]), "", call.context)?);
+    let (subject, regex) = (text_arg(&a[0]), compile(text_arg(&a[1]), "", call)?);
     let found = nth_match(regex.matches(subject, Some(0), call.context)?, 1)?;
     Ok(text_of_group(subject, found.and_then(|groups| groups[usize::from(groups.len() > 1)].clone())))
 }
@@ -423,6 +437,17 @@ pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[Entry::scalar("similar_escape
 })
 .non_strict()];
 
+pub(super) const VERSION_7_FUNCTIONS: &[Entry] =
+    &[Entry::scalar("like_escape", "bytea bytea", "bytea", like_escape_bytes)];
+
+/// Comparisons by bytes, whatever the collation.
+pub(super) const VERSION_7_OPERATORS: &[Entry] = &[
+    Entry::scalar("~<~", "text text", "bool", |a, _| Ok(Value::Bool(a[0] < a[1]))),
+    Entry::scalar("~<=~", "text text", "bool", |a, _| Ok(Value::Bool(a[0] <= a[1]))),
+    Entry::scalar("~>=~", "text text", "bool", |a, _| Ok(Value::Bool(a[0] >= a[1]))),
+    Entry::scalar("~>~", "text text", "bool", |a, _| Ok(Value::Bool(a[0] > a[1]))),
+];
+
 pub(super) const OPERATORS: &[Entry] = &[
     Entry::scalar("~~", "text text", "bool", |a, call| matches_like(a, call, false, true)),
     Entry::scalar("!~~", "text text", "bool", |a, call| matches_like(a, call, false, false)),
@@ -443,8 +468,7 @@ mod tests {
 
     #[test]
     fn like_matches_as_postgresql_does() {
-        let like =
-            |subject: &str, pattern: &str| with_context(|context| like(subject, pattern, false, context)).unwrap();
+        let like = |subject: &str, pattern: &str| with_context(|context| like(subject, pattern, context)).unwrap();
         assert!(like("abc", "a%"));
         assert!(like("abc", "_b_"));
         assert!(like("a%c", r"a\%c"));
@@ -452,14 +476,16 @@ mod tests {
         assert!(like("", "%"));
         assert!(like("aaab", "%a%ab"));
         assert!(like("é", "_"));
-        assert!(with_context(|context| super::like("x", "\\", false, context)).is_err());
-        assert!(with_context(|context| super::like("ABC", "a%", true, context)).unwrap());
+        assert!(with_context(|context| super::like("x", "\\", context)).is_err());
     }
 
     #[test]
     fn empty_matches_do_not_split() {
-        let parts =
-            |subject, pattern| with_context(|context| split_by_regex(subject, pattern, "", context)).unwrap().len();
+        let parts = |subject, pattern| {
+            with_context(|context| split_by_regex(subject, &Pattern::compile(pattern, "", context).unwrap(), context))
+                .unwrap()
+                .len()
+        };
         assert_eq!(parts("a,b,c", ","), 3);
         assert_eq!(parts("abc", ""), 3);
         assert_eq!(parts("abcé", "b*"), 3);
@@ -470,8 +496,7 @@ mod tests {
     #[test]
     fn backtracking_like_can_be_cancelled() {
         let set = true.into();
-        let matched =
-            with_context(|context| like("aaa", "%a_b", false, &EvalContext { cancel: Some(&set), ..*context }));
+        let matched = with_context(|context| like("aaa", "%a_b", &EvalContext { cancel: Some(&set), ..*context }));
         assert_eq!(matched.unwrap_err().state, SqlState::QUERY_CANCELED);
     }
 }

@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use super::entry::{
     Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility, parse_parameter_type,
 };
+use super::letters::Letters;
 use super::text_search::{headline, inspect, queries, rank, vectors};
 use super::{
     aggregate, arithmetic, array, array_assign, backends, bits, bytes, catalog, compare, convert, datetime,
@@ -54,6 +55,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             string::FUNCTIONS,
             system::FUNCTIONS,
             time_template::FUNCTIONS,
+            super::to_timestamp::FUNCTIONS,
         ],
         &[
             bits::VERSION_6_FUNCTIONS,
@@ -88,26 +90,40 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             vectors::VERSION_7_FUNCTIONS,
             super::information::VERSION_7_FUNCTIONS,
             super::unicode::VERSION_7_FUNCTIONS,
+            regression::VERSION_7_FUNCTIONS,
+            super::random::VERSION_7_FUNCTIONS,
+            super::transition::VERSION_7_FUNCTIONS,
+            pattern::VERSION_7_FUNCTIONS,
+            super::log_position::VERSION_7_FUNCTIONS,
+            super::mac_address::VERSION_7_FUNCTIONS,
+            super::money::VERSION_7_FUNCTIONS,
+            super::point::VERSION_7_FUNCTIONS,
+            zoned_time::VERSION_7_FUNCTIONS,
         ],
     );
-    for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {
-        if let Some(function) = under_other_name(line, &table) {
-            table.entry(function.name).or_default().push(function);
-        }
+    let collated = table.values().chain(OPERATORS.values()).flatten().filter_map(super::collation::with_locale);
+    let renamed = other_names().filter_map(|(line, version)| under_other_name(line, version, &table));
+    let derived: Vec<Function> = collated.chain(renamed).chain(super::support::functions()).collect();
+    for function in derived {
+        table.entry(function.name).or_default().push(function);
     }
     table
 });
 
-const OTHER_NAMES: &str = include_str!("other_names");
+/// Returns the lines of the file `other_names`, each with the cluster version that added it.
+fn other_names() -> impl Iterator<Item = (&'static str, u8)> {
+    let sections = include_str!("other_names").split("\n\n").zip(6..);
+    sections.flat_map(|(section, version)| section.lines().skip(1).map(move |line| (line, version)))
+}
 
-/// Copies the function or operator that a line of [`OTHER_NAMES`] refers to.
-fn under_other_name(line: &'static str, functions: &Table) -> Option<Function> {
+/// Copies the function or operator that a line of [`other_names`] refers to.
+fn under_other_name(line: &'static str, version: u8, functions: &Table) -> Option<Function> {
     let mut words = line.split(' ');
     let (name, original) = (words.next()?, words.next()?);
     let parameters: Vec<Parameter> = words.map(parse_parameter_type).collect();
     let overloads = functions.get(original).or_else(|| OPERATORS.get(original))?;
     let original = overloads.iter().find(|function| function.parameters == parameters)?;
-    Some(Function { name, since_version: original.since_version.max(6), ..original.clone() })
+    Some(Function { name, since_version: original.since_version.max(version), ..original.clone() })
 }
 
 /// Operators by name; prefix operators have one argument.
@@ -133,6 +149,11 @@ pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
             queries::VERSION_7_OPERATORS,
             vectors::VERSION_7_OPERATORS,
             super::range::VERSION_7_OPERATORS,
+            pattern::VERSION_7_OPERATORS,
+            super::log_position::VERSION_7_OPERATORS,
+            super::mac_address::VERSION_7_OPERATORS,
+            super::money::VERSION_7_OPERATORS,
+            super::point::VERSION_7_OPERATORS,
         ],
     );
     for function in compare::comparison_operators() {
@@ -171,7 +192,15 @@ impl ResolvedFunction {
     }
 
     fn call_context<'a>(&'a self, context: &'a EvalContext<'a>) -> Call<'a> {
-        Call { context, types: &self.arguments, result: &self.result }
+        Call { context, types: &self.arguments, result: &self.result, letters: Letters::Simple }
+    }
+
+    fn collated_context<'a>(&'a self, locale: &Value, context: &'a EvalContext<'a>) -> Call<'a> {
+        Call {
+            types: &self.arguments[1..],
+            letters: Letters::of_locale(locale.as_str().unwrap_or_default()),
+            ..self.call_context(context)
+        }
     }
 
     /// Calls a scalar function with arguments that are already of the types in `arguments`.
@@ -184,6 +213,10 @@ impl ResolvedFunction {
             Implementation::Scalar(body) => {
                 context.check_cancel()?;
                 body(arguments, &self.call_context(context))?.bounded()
+            }
+            Implementation::CollatedScalar(body) => {
+                context.check_cancel()?;
+                body(&arguments[1..], &self.collated_context(&arguments[0], context))?.bounded()
             }
             _ => Err(SqlError::internal(format!("{} is not a scalar function", self.name))),
         }
@@ -210,7 +243,10 @@ impl ResolvedFunction {
                 Ok(Box::new(self.call_routine(arguments, context)?.into_iter().map(Ok)))
             }
             Implementation::Set(body) => body(arguments, &self.call_context(context)),
-            Implementation::Scalar(_) => Ok(Box::new(std::iter::once(Ok(self.call(arguments, context)?)))),
+            Implementation::CollatedSet(body) => body(&arguments[1..], &self.collated_context(&arguments[0], context)),
+            Implementation::Scalar(_) | Implementation::CollatedScalar(_) => {
+                Ok(Box::new(std::iter::once(Ok(self.call(arguments, context)?))))
+            }
             Implementation::Aggregate(_) => {
                 Err(SqlError::internal(format!("{} is not a set-returning function", self.name)))
             }
@@ -230,9 +266,9 @@ pub fn function_kind(name: &str) -> Option<FunctionKind> {
 
 pub(super) fn kind_of(body: &Implementation) -> FunctionKind {
     match body {
-        Implementation::Scalar(_) => FunctionKind::Scalar,
+        Implementation::Scalar(_) | Implementation::CollatedScalar(_) => FunctionKind::Scalar,
         Implementation::Aggregate(_) => FunctionKind::Aggregate,
-        Implementation::Set(_) => FunctionKind::Set,
+        Implementation::Set(_) | Implementation::CollatedSet(_) => FunctionKind::Set,
     }
 }
 
@@ -295,8 +331,9 @@ mod tests {
     fn function_declarations_use_known_types() {
         assert!(FUNCTIONS.len() > 150, "{}", FUNCTIONS.len());
         assert!(OPERATORS.len() > 30, "{}", OPERATORS.len());
-        let is_unknown = |line: &&'static str| !line.starts_with('#') && under_other_name(line, &FUNCTIONS).is_none();
-        assert_eq!(OTHER_NAMES.lines().filter(is_unknown).collect::<Vec<_>>(), [""; 0]);
+        for (line, version) in other_names() {
+            assert!(under_other_name(line, version, &FUNCTIONS).is_some(), "{line}");
+        }
     }
 
     /// Returns literals for a type's boundary values.
@@ -334,7 +371,13 @@ mod tests {
             Type::Record | Type::Void | Type::NodeTree => &[],
             Type::Derived(derived) if derived.name == "int4range" => &["empty", "(,)", "[-2147483648,2147483647)"],
             Type::Derived(derived) if derived.name == "int4multirange" => &["{}", "{(,0),[1,)}"],
-            Type::Derived(_) => &[],
+            Type::Derived(derived) => match derived.name.as_str() {
+                "macaddr" | "macaddr8" => &["ff:ff:ff:ff:ff:ff"],
+                "money" => &["0", "-92233720368547758.08", "92233720368547758.07"],
+                "pg_lsn" => &["0/0", "FFFFFFFF/FFFFFFFF"],
+                "point" => &["0,0", "NaN,1e308"],
+                _ => &[],
+            },
             _ => &[
                 "",
                 "é",

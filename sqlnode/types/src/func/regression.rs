@@ -2,7 +2,8 @@
 
 use super::arguments::float_arg;
 use super::arithmetic::checked_float;
-use super::entry::{Accumulator, Entry};
+use super::entry::{Accumulator, Call, Entry};
+use super::transition::{float_array, state};
 use crate::context::EvalContext;
 use crate::datum::Value;
 use crate::error::Result;
@@ -60,6 +61,17 @@ fn accumulator(result: fn(Sums) -> Value) -> Box<dyn Accumulator> {
 fn float_if(is_defined: bool, value: f64) -> Value {
     if is_defined { Value::Float8(value) } else { Value::Null }
 }
+
+/// Implements `float8_regr_accum`, whose state is an array of the sums.
+fn accumulate(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let [count, x, xx, y, yy, xy] = state(&a[0], float_arg)?;
+    let result = |s: Sums| float_array(&[s.count, s.x, s.xx, s.y, s.yy, s.xy]);
+    let mut regression = Regression { sums: Sums { count, x, y, xx, yy, xy }, result };
+    regression.update(&a[1..], call.context).and_then(|()| regression.finish(call.context))
+}
+
+pub(super) const VERSION_7_FUNCTIONS: &[Entry] =
+    &[Entry::scalar("float8_regr_accum", "float8[] float8 float8", "float8[]", accumulate)];
 
 macro_rules! table {
     ($($name:literal $ty:literal $result:expr;)*) => {

@@ -14,6 +14,17 @@ use super::registry::{FUNCTIONS, OPERATORS, ResolvedFunction, kind_of};
 use crate::datum::{CastContext, Type, TypeCategory, can_cast, common_type};
 use crate::error::{Result, SqlError, SqlState};
 
+/// The array functions that take their arguments as text if none has a type. PostgreSQL declares them `anycompatible`.
+const DEFAULTING_TO_TEXT: [&str; 7] = [
+    "array_append",
+    "array_cat",
+    "array_position",
+    "array_positions",
+    "array_prepend",
+    "array_remove",
+    "array_replace",
+];
+
 /// Resolves a function by its lower-case, unqualified name and its argument types.
 ///
 /// `count(*)` is `count` without arguments. An argument of [`Type::Unknown`] is an untyped literal or parameter.
@@ -24,6 +35,10 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<ResolvedFuncti
     let is_ambiguous = name == "unnest" && arguments == [Type::Unknown];
     match if is_ambiguous { Resolution::Several } else { choose_overload(candidates, arguments) } {
         Resolution::One(resolved) => Ok(keep_padding(resolved, arguments)),
+        Resolution::None if lacks_polymorphic_type(candidates, arguments) => {
+            let message = "could not determine polymorphic type because input has type unknown";
+            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
+        }
         Resolution::None if is_unsupported(name, arguments) => {
             Err(SqlError::unsupported(format!("the function {name}({})", list())))
         }
@@ -38,6 +53,17 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<ResolvedFuncti
                 .with_hint("Could not choose a best candidate function. You might need to add explicit type casts."))
         }
     }
+}
+
+/// Returns whether an overload fits, except that all its polymorphic arguments are untyped.
+fn lacks_polymorphic_type(functions: &[Function], arguments: &[Type]) -> bool {
+    let fits = |(parameter, argument): (&Parameter, &Type)| match parameter {
+        Parameter::Exactly(ty) => can_cast(argument, ty, CastContext::Implicit),
+        _ => *argument == Type::Unknown,
+    };
+    functions.iter().any(|it| {
+        it.variadic.is_none() && it.parameters.len() == arguments.len() && it.parameters.iter().zip(arguments).all(fits)
+    })
 }
 
 fn is_unsupported(name: &str, arguments: &[Type]) -> bool {
@@ -132,6 +158,10 @@ fn choose_overload(functions: &'static [Function], arguments: &[Type]) -> Resolu
         arguments[i] != Type::Unknown && candidate.declared[i] && candidate.types[i].is_preferred()
     };
     let count = arguments.len();
+    // An untyped argument becomes a `macaddr` or the like only as a last resort, so that `trunc($1)` keeps its meaning.
+    if arguments.iter().all(|ty| ty.base_type().is_none()) {
+        retain_best_scoring(&mut candidates, |it| usize::from(it.types.iter().all(|ty| ty.base_type().is_none())));
+    }
     retain_best_scoring(&mut candidates, |candidate| (0..count).filter(|i| is_exact(candidate, *i)).count());
     retain_best_scoring(&mut candidates, |candidate| {
         (0..count).filter(|i| is_exact(candidate, *i) || is_preferred(candidate, *i)).count()
@@ -235,7 +265,8 @@ impl Candidate {
                 _ => {}
             }
         }
-        let needs_known = parameters.iter().any(|p| **p == Parameter::AnyArray);
+        let needs_known =
+            parameters.iter().any(|p| **p == Parameter::AnyArray) && !DEFAULTING_TO_TEXT.contains(&function.name);
         if polymorphic && needs_known && given.iter().all(|ty| *ty == Type::Unknown) {
             return None;
         }

@@ -5,7 +5,7 @@ use super::arguments::{
 };
 use super::convert::json_to_sql_text;
 use super::entry::{Call, Entry, Rows};
-use super::pattern::{flags_without_g, split_by_regex};
+use super::pattern::{compile, flags_without_g, split_by_regex};
 use crate::datum::calendar::{Zone, add_interval};
 use crate::datum::{Interval, Json, Numeric, Record, Type, Value};
 use crate::error::{Result, SqlError};
@@ -133,7 +133,7 @@ fn json_each(a: &[Value], ty: Type, value: fn(&Json) -> Value) -> Result<Rows> {
 
 fn split_rows(a: &[Value], call: &Call<'_>) -> Result<Rows> {
     let flags = flags_without_g(a, 2, "regexp_split_to_table")?;
-    rows_from_values(split_by_regex(text_arg(&a[0]), text_arg(&a[1]), flags, call.context)?)
+    rows_from_values(split_by_regex(text_arg(&a[0]), &*compile(text_arg(&a[1]), flags, call)?, call.context)?)
 }
 
 fn string_rows(a: &[Value], _: &Call<'_>) -> Result<Rows> {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 use md5::{Digest, Md5};
 
 use super::arguments::{
@@ -12,8 +12,11 @@ use super::arguments::{
 };
 use super::entry::{Call, Entry};
 use crate::datum::size_limits::SizeCounter;
-use crate::datum::{Encoding, Type, Value, encode_text, quote_identifier};
+use crate::datum::{CastContext, Encoding, Type, Value, cast, encode_text, quote_identifier};
 use crate::error::{Result, SqlError, SqlState};
+
+static BASE64: GeneralPurpose =
+    GeneralPurpose::new(&base64::alphabet::STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 fn map_text_arg(a: &[Value], f: impl Fn(&str) -> String) -> Result<Value> {
     Ok(Value::text(f(text_arg(&a[0]))))
@@ -33,29 +36,6 @@ fn bits(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 fn bytea_length(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(int4_value(bytes_arg(&a[0]).len()))
-}
-
-/// Upper-cases one character. A character that would expand to several (`ß`) is unchanged, as in the C library that
-/// PostgreSQL uses.
-pub(super) fn uppercase_char(c: char) -> char {
-    let mut mapped = c.to_uppercase();
-    if mapped.len() == 1 { mapped.next().unwrap_or(c) } else { c }
-}
-
-/// Lower-cases one character. Only `İ` would expand to several, and becomes `i`.
-pub(super) fn lowercase_char(c: char) -> char {
-    c.to_lowercase().next().unwrap_or(c)
-}
-
-/// Implements `initcap`: upper-cases the first letter of each word and lower-cases the rest.
-fn initcap(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let mut inside = false;
-    let mut out = String::new();
-    for c in text_arg(&a[0]).chars() {
-        out.push(if inside { lowercase_char(c) } else { uppercase_char(c) });
-        inside = c.is_alphanumeric();
-    }
-    Ok(Value::text(out))
 }
 
 /// Maps each character of `keys` to the next of `values`. The first occurrence of a character counts.
@@ -251,7 +231,7 @@ fn encode(a: &[Value], _: &Call<'_>) -> Result<Value> {
             let whole = BASE64.encode(data);
             let lines: Vec<&str> =
                 whole.as_bytes().chunks(76).filter_map(|line| std::str::from_utf8(line).ok()).collect();
-            lines.join("\n")
+            lines.join("\n") + if !data.is_empty() && data.len().is_multiple_of(57) { "\n" } else { "" }
         }
         "escape" => data.iter().fold(String::new(), |mut out, byte| {
             match byte {
@@ -298,7 +278,8 @@ pub(super) fn to_sql_literal(content: &str) -> String {
 }
 
 fn quote_literal(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    Ok(Value::text(to_sql_literal(&encode_text(&a[0], &call.types[0], &call.context.text())).trim_start()))
+    let text = cast(&a[0], &call.types[0], &Type::Text, CastContext::Explicit, call.context)?;
+    Ok(Value::text(to_sql_literal(text_arg(&text)).trim_start()))
 }
 
 fn quote_nullable(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -409,12 +390,18 @@ fn parse_ident(a: &[Value], _: &Call<'_>) -> Result<Value> {
     loop {
         let (part, after) = match rest.strip_prefix('"') {
             Some(quoted) => {
-                let end = quoted.find('"').ok_or_else(invalid)?;
-                (quoted[..end].to_string(), &quoted[end + 1..])
+                let mut end = quoted.find('"').ok_or_else(invalid)?;
+                while let Some(after) = quoted[end..].strip_prefix("\"\"") {
+                    end += 2 + after.find('"').ok_or_else(invalid)?;
+                }
+                (quoted[..end].replace("\"\"", "\""), &quoted[end + 1..])
             }
+            None if rest.starts_with(|c: char| c.is_ascii_digit() || c == '$') => return Err(invalid()),
             None => {
-                let end = rest.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == '$')).unwrap_or(rest.len());
-                (rest[..end].to_lowercase(), &rest[end..])
+                let end = rest
+                    .find(|c: char| !(c.is_alphanumeric() || !c.is_ascii() || c == '_' || c == '$'))
+                    .unwrap_or(rest.len());
+                (rest[..end].to_ascii_lowercase(), &rest[end..])
             }
         };
         if part.is_empty() {
@@ -484,9 +471,9 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("octet_length", "text", "int4", octets),
     Entry::scalar("octet_length", "bytea", "int4", bytea_length),
     Entry::scalar("bit_length", "text", "int4", bits),
-    Entry::scalar("lower", "text", "text", |a, _| map_text_arg(a, |text| text.chars().map(lowercase_char).collect())),
-    Entry::scalar("upper", "text", "text", |a, _| map_text_arg(a, |text| text.chars().map(uppercase_char).collect())),
-    Entry::scalar("initcap", "text", "text", initcap),
+    Entry::scalar("lower", "text", "text", |a, call| map_text_arg(a, |text| call.letters.lowercase(text))),
+    Entry::scalar("upper", "text", "text", |a, call| map_text_arg(a, |text| call.letters.uppercase(text))),
+    Entry::scalar("initcap", "text", "text", |a, call| map_text_arg(a, |text| call.letters.capitalize(text))),
     Entry::scalar("btrim", "text", "text", trim_both),
     Entry::scalar("btrim", "text text", "text", trim_both),
     Entry::scalar("trim", "text", "text", trim_both),

@@ -3,7 +3,7 @@
 use super::arguments::{bool_arg, int_arg, numeric_arg, text_arg};
 use super::entry::{Call, Entry};
 use crate::context::PG_CATALOG;
-use crate::datum::{Encoding, Type, Value};
+use crate::datum::{Encoding, Numeric, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
 
 /// The PostgreSQL version whose dialect and catalog are emulated.
@@ -190,15 +190,26 @@ fn to_regnamespace(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 /// Implements `pg_size_pretty`. A unit is used only once the size reaches ten of that unit.
 fn size_pretty(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let mut size = numeric_arg(&a[0]).round(0)?.to_i64().unwrap_or(i64::MAX);
-    for unit in ["bytes", "kB", "MB", "GB", "TB"] {
-        if size.unsigned_abs() < 10 * 1024 {
-            return name_value(format!("{size} {unit}"));
-        }
-        // Half a unit is rounded away from zero.
-        size = size.saturating_add(512 * size.signum()) / 1024;
+    let (mut size, limit) = (numeric_arg(&a[0]), 10 * 1024i64);
+    if !matches!(size, Numeric::Finite { .. }) {
+        return name_value(format!("{size} PB"));
     }
-    name_value(format!("{size} PB"))
+    if size.abs() < Numeric::from(limit) {
+        return name_value(format!("{size} bytes"));
+    }
+    let quotient = |number: &Numeric, divisor: i64| {
+        let divisor = Numeric::from(divisor);
+        number.subtract(&number.remainder(&divisor)?)?.divide(&divisor)?.truncate(0)
+    };
+    // Counting in half units leaves the rounding to the last step.
+    size = quotient(&size, 512)?;
+    let mut unit = "kB";
+    for larger in ["MB", "GB", "TB", "PB"] {
+        if size.abs() >= Numeric::from(2 * limit - 1) {
+            (size, unit) = (quotient(&size, 1024)?, larger);
+        }
+    }
+    name_value(format!("{} {unit}", quotient(&size.add(&Numeric::from(i64::from(size.signum())))?, 2)?))
 }
 
 fn unrecognized_setting_error(setting: &str) -> SqlError {

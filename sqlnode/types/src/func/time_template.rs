@@ -1,19 +1,17 @@
-//! Formatting and parsing of dates, times and intervals with a template: `to_char`, `to_date`, `to_timestamp`.
+//! The templates of dates, times and intervals, and `to_char`, which formats with them.
 //!
 //! A template is parsed into literal characters and fields, each field with an optional `FM` prefix and `TH` suffix.
-//! Formatting and parsing use the same parsed template.
+//! `to_timestamp` reads with the same parsed template.
 
 use super::arguments::{check_template_size, interval_arg, raw_time_arg, text_arg};
 use super::datetime_fields::{days_since_monday, iso_week, session_zone};
 use super::entry::{Call, Entry};
-use crate::datum::calendar::{
-    CivilDateTime, DAY_MICROS, SECOND_MICROS, Zone, check_date_range, check_timestamp_range, days_from_date,
-    days_in_month, is_finite,
-};
+use crate::datum::calendar::{CivilDateTime, SECOND_MICROS, days_from_date, is_finite};
+use crate::datum::time_zone::zone_abbreviation;
 use crate::datum::{Interval, Value};
 use crate::error::{Result, SqlError, SqlState};
 
-const MONTHS: [&str; 12] = [
+pub(super) const MONTHS: [&str; 12] = [
     "January",
     "February",
     "March",
@@ -27,8 +25,8 @@ const MONTHS: [&str; 12] = [
     "November",
     "December",
 ];
-const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
-const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
+pub(super) const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+pub(super) const ROMAN_MONTHS: [&str; 12] = ["I", "II", "III", "IV", "V", "VI", "VII", "VIII", "IX", "X", "XI", "XII"];
 
 /// Template field names, also accepted in lower case. Each is listed before any name that is its prefix.
 const FIELDS: [&str; 49] = [
@@ -40,7 +38,7 @@ const FIELDS: [&str; 49] = [
 const YEARS: [&str; 5] = ["Y,YYY", "YYYY", "YYY", "YY", "Y"];
 
 /// The capitalization of a month or weekday name: `DAY`, `Day` or `day`.
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Case {
     Upper,
     Title,
@@ -48,7 +46,7 @@ pub(super) enum Case {
 }
 
 impl Case {
-    fn apply_to(self, name: &str) -> String {
+    pub(super) fn apply_to(self, name: &str) -> String {
         match self {
             Case::Upper => name.to_uppercase(),
             Case::Title => name.to_string(),
@@ -68,6 +66,12 @@ pub(super) enum TemplateItem {
         ordinal: Option<Case>,
     },
     Literal(char),
+    /// A space or punctuation outside quotes, which on input matches any other such character.
+    Separator(char),
+}
+
+pub(super) fn is_separator(c: char) -> bool {
+    c.is_ascii_whitespace() || c.is_ascii_punctuation()
 }
 
 fn match_template_field(rest: &str) -> Option<(&'static str, Case)> {
@@ -108,6 +112,7 @@ pub(super) fn parse_template(template: &str) -> Result<Vec<TemplateItem>> {
                     (rest, ordinal) = (next, Some(case));
                 }
             }
+            rest = rest.strip_prefix("SP").unwrap_or(rest);
             pieces.push(TemplateItem::Field { name, case, bare, ordinal });
         } else if after.len() < rest.len() {
             rest = after;
@@ -128,7 +133,8 @@ pub(super) fn parse_template(template: &str) -> Result<Vec<TemplateItem>> {
         } else {
             // Outside quotes, a backslash escapes only a double quote.
             let hidden = rest.starts_with("\\\"");
-            pieces.push(TemplateItem::Literal(if hidden { '"' } else { first }));
+            let c = if hidden { '"' } else { first };
+            pieces.push(if is_separator(c) { TemplateItem::Separator(c) } else { TemplateItem::Literal(c) });
             rest = &rest[if hidden { 2 } else { first.len_utf8() }..];
         }
     }
@@ -147,6 +153,7 @@ struct FormatFields {
     micros: i64,
     /// The UTC offset in seconds, positive to the east.
     offset: Option<i32>,
+    zone_name: String,
     is_interval: bool,
 }
 
@@ -163,6 +170,7 @@ impl FormatFields {
             second: seconds % 60,
             micros: civil.micros % SECOND_MICROS,
             offset,
+            zone_name: String::new(),
             is_interval: false,
         }
     }
@@ -178,13 +186,14 @@ impl FormatFields {
             second: seconds % 60,
             micros: span.micros % SECOND_MICROS,
             offset: None,
+            zone_name: String::new(),
             is_interval: true,
         }
     }
 
-    /// Returns the days since 2000-01-01, or the placeholder 0 for an interval.
+    /// Returns the days since 2000-01-01. The fields of an interval count as those of a date.
     fn days_since_2000(&self) -> i64 {
-        if self.is_interval { 0 } else { days_from_date(self.year, self.month, self.day) }
+        days_from_date(self.year + (self.month - 1).div_euclid(12), (self.month - 1).rem_euclid(12) + 1, self.day)
     }
 
     fn day_of_year(&self) -> i64 {
@@ -232,8 +241,8 @@ impl FormatFields {
         let year = self.era_year(self.year);
         let iso_year = || self.era_year(if self.is_interval { self.year } else { iso_week(self.days_since_2000()).0 });
         let written = match name {
-            "A.M." | "P.M." => case.apply_to(if self.hour.rem_euclid(24) >= 12 { "P.M." } else { "A.M." }),
-            "AM" | "PM" => case.apply_to(if self.hour.rem_euclid(24) >= 12 { "PM" } else { "AM" }),
+            "A.M." | "P.M." => case.apply_to(if self.hour % 24 >= 12 { "P.M." } else { "A.M." }),
+            "AM" | "PM" => case.apply_to(if self.hour % 24 >= 12 { "PM" } else { "AM" }),
             "A.D." | "B.C." => case.apply_to(if self.year <= 0 { "B.C." } else { "A.D." }),
             "AD" | "BC" => case.apply_to(if self.year <= 0 { "BC" } else { "AD" }),
             "HH" | "HH12" => number(if self.hour % 12 == 0 { 12 } else { self.hour % 12 }, 2),
@@ -247,17 +256,11 @@ impl FormatFields {
             "FF5" => format!("{:05}", self.micros / 10),
             "FF6" | "US" => format!("{:06}", self.micros),
             "SSSS" | "SSSSS" => (self.hour * 3600 + self.minute * 60 + self.second).to_string(),
-            "TZ" => match self.offset {
-                None => String::new(),
-                Some(0) => case.apply_to("UTC"),
-                // Print the zone as its UTC offset, because the zone's name is not available here.
-                Some(_) if offset_minutes == 0 => format!("{sign}{offset_hours:02}"),
-                Some(_) => format!("{sign}{offset_hours:02}{offset_minutes:02}"),
-            },
+            "TZ" => case.apply_to(&self.zone_name),
             "TZH" => format!("{sign}{offset_hours:02}"),
             "TZM" => format!("{offset_minutes:02}"),
-            "OF" if offset_minutes == 0 => format!("{sign}{offset_hours:02}"),
-            "OF" => format!("{sign}{offset_hours:02}:{offset_minutes:02}"),
+            "OF" if offset_minutes == 0 => format!("{sign}{}", count(offset_hours.into(), 2)),
+            "OF" => format!("{sign}{}:{offset_minutes:02}", count(offset_hours.into(), 2)),
             "MONTH" => padded(month(), 9),
             "MON" => case.apply_to(&month()[..3]),
             "MM" => number(self.month, 2),
@@ -311,10 +314,13 @@ impl FormatFields {
     }
 
     fn format(&self, template: &str) -> Result<Value> {
+        if template.is_empty() {
+            return Ok(Value::Null);
+        }
         let mut out = String::new();
         for piece in parse_template(template)? {
             match piece {
-                TemplateItem::Literal(c) => out.push(c),
+                TemplateItem::Literal(c) | TemplateItem::Separator(c) => out.push(c),
                 TemplateItem::Field { name, case, bare, ordinal } => {
                     let before = out.len();
                     self.write_field(name, case, bare, &mut out)?;
@@ -332,7 +338,7 @@ impl FormatFields {
 }
 
 /// Returns a number's English ordinal suffix: `st`, `nd`, `rd` or `th`.
-fn ordinal_suffix(numeral: &str) -> &'static str {
+pub(super) fn ordinal_suffix(numeral: &str) -> &'static str {
     let digits = numeral.as_bytes();
     let last = digits.last().copied().unwrap_or(b'0');
     let teens = digits.len() > 1 && digits[digits.len() - 2] == b'1';
@@ -354,330 +360,19 @@ pub(super) fn timestamptz_to_char(a: &[Value], call: &Call<'_>) -> Result<Value>
     if !is_finite(time) {
         return Ok(Value::Null);
     }
-    FormatFields::from_timestamp(zone.to_local(time), Some(zone.offset_at(time))).format(text_arg(&a[1]))
+    let (mut fields, template) =
+        (FormatFields::from_timestamp(zone.to_local(time), Some(zone.offset_at(time))), text_arg(&a[1]));
+    if template.contains(['Z', 'z']) {
+        fields.zone_name = zone_abbreviation(call.context.time_zone, time);
+    }
+    fields.format(template)
 }
 
 fn interval_to_char(a: &[Value], _: &Call<'_>) -> Result<Value> {
     FormatFields::from_interval(&interval_arg(&a[0])).format(text_arg(&a[1]))
 }
 
-/// The fields that `to_date` and `to_timestamp` have parsed so far.
-#[derive(Default)]
-pub(super) struct ParsedFields {
-    year: i64,
-    month: Option<i64>,
-    day: Option<i64>,
-    day_of_year: Option<i64>,
-    iso_year: Option<i64>,
-    iso_week: Option<i64>,
-    iso_day: Option<i64>,
-    julian: Option<i64>,
-    hour: i64,
-    minute: i64,
-    second: i64,
-    second_of_day: Option<i64>,
-    micros: i64,
-    afternoon: Option<bool>,
-    clock_12: bool,
-    before_christ: bool,
-    pub(super) zone_hours: Option<i64>,
-    pub(super) zone_minutes: i64,
-}
-
-/// A parser that reads a date or time string according to a template.
-pub(super) struct TemplateReader<'a> {
-    pub(super) rest: &'a str,
-    pub(super) parsed: ParsedFields,
-}
-
-fn invalid_value_error(value: &str, field: &str, detail: &str) -> SqlError {
-    let shown: String = value.chars().take(20).collect();
-    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, format!("invalid value \"{shown}\" for \"{field}\""))
-        .with_detail(detail)
-}
-
-impl TemplateReader<'_> {
-    /// Parses a number of `width` digits, or of any length if `greedy`. Returns the value and its digit count.
-    fn read_number(&mut self, field: &str, width: usize, greedy: bool) -> Result<(i64, usize)> {
-        self.rest = self.rest.trim_start();
-        let sign = usize::from(self.rest.starts_with(['-', '+']));
-        let digits = self.rest[sign..].bytes().take_while(u8::is_ascii_digit).count();
-        let taken = if greedy { sign + digits } else { (sign + digits).min(width) };
-        if !greedy && self.rest.chars().count() < width {
-            let message = format!("source string too short for \"{field}\" formatting field");
-            return Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message));
-        }
-        let (number, rest) = self.rest.split_at(taken);
-        if !greedy && digits == 0 || taken == sign {
-            return Err(invalid_value_error(self.rest, field, "Value must be an integer."));
-        }
-        if !greedy && taken < width {
-            return Err(invalid_value_error(
-                self.rest,
-                field,
-                &format!("Field requires {width} characters, but only {taken} could be parsed."),
-            ));
-        }
-        let value = number.parse().map_err(|_| invalid_value_error(number, field, "Value must be an integer."))?;
-        if i32::try_from(value).is_err() {
-            return Err(SqlError::new(
-                SqlState::DATETIME_FIELD_OVERFLOW,
-                format!("value for \"{field}\" in source string is out of range"),
-            ));
-        }
-        self.rest = rest;
-        Ok((value, taken - sign))
-    }
-
-    /// Consumes one of `words`, ignoring case, and returns its index.
-    fn read_one_of(&mut self, field: &str, words: &[&str]) -> Result<usize> {
-        let head = |word: &str| self.rest.get(..word.len()).is_some_and(|head| head.eq_ignore_ascii_case(word));
-        let at = words.iter().position(|word| head(word));
-        let at = at.ok_or_else(|| {
-            invalid_value_error(
-                self.rest,
-                field,
-                "The given value did not match any of the allowed values for this field.",
-            )
-        })?;
-        self.rest = &self.rest[words[at].len()..];
-        Ok(at)
-    }
-
-    pub(super) fn read_field(&mut self, name: &'static str, greedy: bool) -> Result<()> {
-        let short: Vec<&str> = MONTHS.iter().map(|month| &month[..3]).collect();
-        match name {
-            "YYYY" => self.parsed.year = self.read_number(name, 4, greedy)?.0,
-            "YYY" | "YY" | "Y" => {
-                let (year, digits) = self.read_number(name, name.len(), greedy)?;
-                self.parsed.year = match year {
-                    year if digits > 3 => year,
-                    ..70 => year + 2000,
-                    70..100 => year + 1900,
-                    100..520 => year + 2000,
-                    year => year + 1000,
-                };
-            }
-            "Y,YYY" => {
-                let (thousands, _) = self.read_number(name, 1, true)?;
-                self.rest = self
-                    .rest
-                    .strip_prefix(',')
-                    .ok_or_else(|| invalid_value_error(self.rest, name, "The value must contain a comma."))?;
-                self.parsed.year = thousands * 1000 + self.read_number(name, 3, false)?.0;
-            }
-            "IYYY" => self.parsed.iso_year = Some(self.read_number(name, 4, greedy)?.0),
-            "IW" => self.parsed.iso_week = Some(self.read_number(name, 2, greedy)?.0),
-            "ID" => self.parsed.iso_day = Some(self.read_number(name, 1, greedy)?.0),
-            "MM" => self.parsed.month = Some(self.read_number(name, 2, greedy)?.0),
-            "DD" => self.parsed.day = Some(self.read_number(name, 2, greedy)?.0),
-            "DDD" => self.parsed.day_of_year = Some(self.read_number(name, 3, greedy)?.0),
-            "J" => self.parsed.julian = Some(self.read_number(name, 9, true)?.0),
-            // The quarter and the weekday are parsed but ignored.
-            "Q" | "D" => drop(self.read_number(name, 1, greedy)?),
-            "MONTH" => self.parsed.month = Some(self.read_one_of(name, &MONTHS)? as i64 + 1),
-            "MON" => self.parsed.month = Some(self.read_one_of(name, &short)? as i64 + 1),
-            "DAY" => drop(self.read_one_of(name, &WEEKDAYS)?),
-            "DY" => drop(self.read_one_of(name, &WEEKDAYS.map(|day| &day[..3]))?),
-            "HH24" => self.parsed.hour = self.read_number(name, 2, greedy)?.0,
-            "HH" | "HH12" => {
-                self.parsed.hour = self.read_number(name, 2, greedy)?.0;
-                self.parsed.clock_12 = true;
-            }
-            "MI" => self.parsed.minute = self.read_number(name, 2, greedy)?.0,
-            "SS" => self.parsed.second = self.read_number(name, 2, greedy)?.0,
-            "SSSS" | "SSSSS" => self.parsed.second_of_day = Some(self.read_number(name, 5, greedy)?.0),
-            "MS" | "US" | "FF1" | "FF2" | "FF3" | "FF4" | "FF5" | "FF6" => {
-                let width = match name {
-                    "MS" => 3,
-                    "US" => 6,
-                    name => usize::from(name.as_bytes()[2] - b'0'),
-                };
-                let (value, digits) = self.read_number(name, width, greedy)?;
-                // The digits are a decimal fraction, so `.5` is half a second.
-                self.parsed.micros += match digits {
-                    0..=6 => value * 10i64.pow(6 - digits as u32),
-                    _ => return Err(out_of_range(name)),
-                };
-            }
-            "AM" | "PM" => {
-                self.parsed.afternoon = Some(self.read_one_of(name, &["AM", "PM"])? == 1);
-                self.parsed.clock_12 = true;
-            }
-            "A.M." | "P.M." => {
-                self.parsed.afternoon = Some(self.read_one_of(name, &["A.M.", "P.M."])? == 1);
-                self.parsed.clock_12 = true;
-            }
-            "AD" | "BC" => self.parsed.before_christ = self.read_one_of(name, &["AD", "BC"])? == 1,
-            "A.D." | "B.C." => self.parsed.before_christ = self.read_one_of(name, &["A.D.", "B.C."])? == 1,
-            "TZH" => self.parsed.zone_hours = Some(self.read_number(name, 3, true)?.0),
-            "TZM" => self.parsed.zone_minutes = self.read_number(name, 2, greedy)?.0,
-            other => {
-                return Err(SqlError::unsupported(format!("\"{other}\" in a template of to_date or to_timestamp")));
-            }
-        }
-        Ok(())
-    }
-}
-
-fn out_of_range(input: &str) -> SqlError {
-    SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, format!("date/time field value out of range: \"{input}\""))
-}
-
-fn parse_with_template(input: &str, template: &str) -> Result<ParsedFields> {
-    let pieces = parse_template(template)?;
-    let mut reader = TemplateReader { rest: input.trim_start(), parsed: ParsedFields::default() };
-    // Counts the input's surplus separators, which may match literal text in the template.
-    let mut spare = 0i64;
-    for (at, piece) in pieces.iter().enumerate() {
-        // Template fields beyond the end of the input are optional.
-        if reader.rest.is_empty() {
-            break;
-        }
-        match piece {
-            TemplateItem::Field { name: "FX", .. } => {
-                return Err(SqlError::unsupported("\"FX\" in a template of to_date or to_timestamp"));
-            }
-            TemplateItem::Field { name, bare, ordinal, .. } => {
-                let trimmed = reader.rest.trim_start();
-                spare += (reader.rest.len() - trimmed.len()) as i64;
-                reader.rest = trimmed;
-                // If a numeric field follows directly, this field must not consume its digits.
-                let digits_follow = match pieces.get(at + 1) {
-                    Some(TemplateItem::Field { name, .. }) => {
-                        !matches!(
-                            *name,
-                            "A.D."
-                                | "A.M."
-                                | "B.C."
-                                | "P.M."
-                                | "AD"
-                                | "AM"
-                                | "BC"
-                                | "PM"
-                                | "DAY"
-                                | "DY"
-                                | "MONTH"
-                                | "MON"
-                        ) && *name != "RM"
-                    }
-                    Some(TemplateItem::Literal(c)) => c.is_ascii_digit(),
-                    None => false,
-                };
-                reader.read_field(name, *bare || ordinal.is_some() || !digits_follow)?;
-                if ordinal.is_some() {
-                    let mut chars = reader.rest.chars();
-                    chars.nth(1);
-                    reader.rest = chars.as_str();
-                }
-            }
-            TemplateItem::Literal(c) if c.is_whitespace() || c.is_ascii_punctuation() => {
-                spare -= 1;
-                let is_separator = |c: char| c.is_whitespace() || c.is_ascii_punctuation();
-                // A sign before `TZH` belongs to the offset and is not a separator.
-                let sign = matches!(pieces.get(at + 1), Some(TemplateItem::Field { name: "TZH", .. }))
-                    && reader.rest.starts_with(['+', '-']);
-                if reader.rest.starts_with(is_separator) && !sign {
-                    reader.rest = &reader.rest[1..];
-                    spare += 1;
-                }
-            }
-            TemplateItem::Literal(_) if spare > 0 => spare -= 1,
-            TemplateItem::Literal(_) => {
-                let mut chars = reader.rest.chars();
-                chars.next();
-                reader.rest = chars.as_str();
-            }
-        }
-    }
-    Ok(reader.parsed)
-}
-
-impl ParsedFields {
-    pub(super) fn to_days_since_2000(&self, input: &str) -> Result<i64> {
-        if let Some(julian) = self.julian {
-            return Ok(i64::from(check_date_range(julian - 2_451_545)?));
-        }
-        let year = match (self.before_christ, self.year) {
-            (true, year) => 1 - year,
-            (false, ..0) => self.year + 1,
-            (false, year) => year,
-        };
-        if self.iso_year.is_some() || self.iso_week.is_some() {
-            let (year, week) = (self.iso_year.unwrap_or(year), self.iso_week.unwrap_or(1));
-            if !(1..=53).contains(&week) || !(1..=7).contains(&self.iso_day.unwrap_or(1)) {
-                return Err(out_of_range(input));
-            }
-            let fourth = days_from_date(year, 1, 4);
-            let start = fourth - days_since_monday(fourth);
-            return Ok(i64::from(check_date_range(start + (week - 1) * 7 + self.iso_day.unwrap_or(1) - 1)?));
-        }
-        if let (Some(day), None) = (self.day_of_year, self.day) {
-            if self.year == 0 && !self.before_christ {
-                let message = "cannot calculate day of year without year information";
-                return Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message));
-            }
-            if !(1..=365 + i64::from(days_in_month(year, 2) == 29)).contains(&day) {
-                return Err(out_of_range(input));
-            }
-            return Ok(i64::from(check_date_range(days_from_date(year, 1, 1) + day - 1)?));
-        }
-        let (month, day) = (self.month.unwrap_or(1), self.day.unwrap_or(1));
-        if !(1..=12).contains(&month) || day < 1 || day > days_in_month(year, month) {
-            return Err(out_of_range(input));
-        }
-        Ok(i64::from(check_date_range(days_from_date(year, month, day))?))
-    }
-
-    pub(super) fn to_time_of_day_micros(&self, input: &str) -> Result<i64> {
-        let (mut hour, mut minute, mut second) = (self.hour, self.minute, self.second);
-        if let Some(seconds) = self.second_of_day {
-            (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-        }
-        if self.clock_12 {
-            if !(1..=12).contains(&hour) {
-                let message = format!("hour \"{hour}\" is invalid for the 12-hour clock");
-                return Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
-                    .with_hint("Use the 24-hour clock, or give an hour between 1 and 12."));
-            }
-            match self.afternoon {
-                Some(true) if hour < 12 => hour += 12,
-                Some(false) | None if hour == 12 => hour = 0,
-                _ => {}
-            }
-        }
-        if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0..60).contains(&second) {
-            return Err(out_of_range(input));
-        }
-        Ok((hour * 3600 + minute * 60 + second) * SECOND_MICROS + self.micros)
-    }
-}
-
-fn to_date(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let parsed = parse_with_template(text_arg(&a[0]), text_arg(&a[1]))?;
-    parsed.to_time_of_day_micros(text_arg(&a[0]))?;
-    Ok(Value::Date(parsed.to_days_since_2000(text_arg(&a[0]))? as i32))
-}
-
-fn to_timestamp_template(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let parsed = parse_with_template(text_arg(&a[0]), text_arg(&a[1]))?;
-    let (days, clock) = (parsed.to_days_since_2000(text_arg(&a[0]))?, parsed.to_time_of_day_micros(text_arg(&a[0]))?);
-    let zone = match parsed.zone_hours {
-        Some(hours) if hours.abs() <= 15 && (0..60).contains(&parsed.zone_minutes) => {
-            Zone::Fixed((hours * 3600 + hours.signum() * parsed.zone_minutes * 60) as i32)
-        }
-        Some(_) => return Err(out_of_range(text_arg(&a[0]))),
-        None => session_zone(call),
-    };
-    let local = days.checked_mul(DAY_MICROS).and_then(|midnight| midnight.checked_add(clock));
-    let local =
-        local.ok_or_else(|| crate::datum::calendar::out_of_range("timestamp")).and_then(check_timestamp_range)?;
-    Ok(Value::Timestamptz(check_timestamp_range(zone.to_utc(local))?))
-}
-
 pub(super) const FUNCTIONS: &[Entry] = &[
-    Entry::scalar("to_timestamp", "text text", "timestamptz", to_timestamp_template).stable(),
-    Entry::scalar("to_date", "text text", "date", to_date),
     Entry::scalar("to_char", "timestamptz text", "text", timestamptz_to_char).stable(),
     Entry::scalar("to_char", "timestamp text", "text", timestamp_to_char),
     Entry::scalar("to_char", "interval text", "text", interval_to_char),

@@ -107,7 +107,11 @@ fn to_number(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let mut reader = NumberParser { template: &template, input, at: 0, sign: None, number: String::new(), places: 0 };
     for item in &template.items {
         match item {
+            TemplateItem::Roman(_) | TemplateItem::Exponent => {
+                return Err(SqlError::unsupported("\"RN\" or \"EEEE\" for input"));
+            }
             _ if reader.at >= reader.input.len() => break,
+            TemplateItem::Ordinal(_) => (0..2).for_each(|_| reader.skip_non_numeric()),
             TemplateItem::Digit { .. } | TemplateItem::Point => {
                 reader.consume_digit(*item != TemplateItem::Point);
                 reader.at += 1;

@@ -2,7 +2,8 @@
 
 use super::aggregate::{max_accumulator, min_accumulator};
 use super::arguments::{interval_arg, invalid_parameter_error, raw_time_arg, text_arg};
-use super::datetime_fields::{date_part, extract, zone_named};
+use super::datetime::now_with_precision;
+use super::datetime_fields::{date_part, extract, session_zone, zone_named};
 use super::entry::{Call, Entry};
 use crate::datum::Value;
 use crate::datum::calendar::{DAY_MICROS, SECOND_MICROS, check_timestamp_range, out_of_range};
@@ -41,6 +42,17 @@ fn at_time_zone(a: &[Value], call: &Call<'_>) -> Result<Value> {
     };
     Ok(ZonedTime::at(ZonedTime::of(&a[1]).utc_micros(), seconds_east).to_value())
 }
+
+fn current_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
+    let now = call.context.transaction_time;
+    Ok(ZonedTime::at(now, session_zone(call).offset_at(now)).to_value())
+}
+
+/// SQL's `CURRENT_TIME`. The function `current_time` has no zone, and stored expressions may call it.
+pub(super) const VERSION_7_FUNCTIONS: &[Entry] = &[
+    Entry::scalar("_current_time", "", "timetz", current_time).stable(),
+    Entry::scalar("_current_time", "int4", "timetz", |a, call| now_with_precision(current_time, a, call)).stable(),
+];
 
 pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[
     Entry::scalar("extract", "text timetz", "numeric", extract),

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rockpool_catalog::{PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table};
 use rockpool_plan::Scan;
 use rockpool_plan::env::Context;
-use rockpool_types::codec::{KeyOrder, decode_key, encode_key, prefix_end};
+use rockpool_types::codec::{KeyOrder, decode_key, encode_key, key_is_ordered, prefix_end};
 use rockpool_types::{Result, Value};
 
 use crate::exec::eval::Env;
@@ -44,7 +44,9 @@ fn matching_partitions(table: &Table, partitioning: &Partitioning, allowed: &All
     let kept: BTreeSet<u32> =
         match (whole_keys(partitioning, spans_of), spans_of(&partitioning.key[0]), partitioning.strategy) {
             (Some(keys), ..) => keys.iter().filter_map(|key| partitioning.find(key)).collect(),
-            (_, Some(spans), PartitionStrategy::Range) => matching_ranges(partitioning, spans)?,
+            (_, Some(spans), PartitionStrategy::Range) if key_is_ordered(&partitioning.key[0].ty) => {
+                matching_ranges(partitioning, spans)?
+            }
             (_, Some(spans), PartitionStrategy::List) => matching_lists(partitioning, spans)?,
             _ => return Ok(partitioning.partitions()),
         };

@@ -8,7 +8,8 @@ use crate::datum::calendar::{
     DAY_MICROS, SECOND_MICROS, Zone, check_timestamp_range, out_of_range, print_date, print_time, print_timestamp,
 };
 use crate::error::{Result, SqlError, SqlState};
-use crate::func::time_template::{TemplateItem, TemplateReader, parse_template};
+use crate::func::time_template::{TemplateItem, parse_template};
+use crate::func::to_timestamp::{Fields, Matching, format_error};
 
 const TIME_FIELD_PREFIXES: [&str; 10] = ["HH", "MI", "SS", "MS", "US", "FF", "AM", "PM", "A.M.", "P.M."];
 
@@ -19,10 +20,6 @@ pub(super) struct DateTime {
     /// The local time of day.
     micros: i64,
     seconds_east: Option<i32>,
-}
-
-fn format_error(message: impl Into<String>) -> SqlError {
-    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
 }
 
 /// Returns the ISO 8601 template that has the shape of `text`.
@@ -52,47 +49,31 @@ impl DateTime {
 
     /// Unlike `to_timestamp`, requires every field and separator of the template, and nothing else.
     fn parse_exactly(text: &str, template: &str) -> Result<DateTime> {
-        let (items, mut reader) =
-            (parse_template(template)?, TemplateReader { rest: text, parsed: Default::default() });
-        let (mut has_date, mut has_time, mut zone_sign) = (false, false, None);
-        for (at, item) in items.iter().enumerate() {
+        let items = parse_template(template)?;
+        let (mut has_date, mut has_time) = (false, false);
+        for item in &items {
             match item {
-                _ if reader.rest.is_empty() => {
-                    return Err(format_error("input string is too short for datetime format"));
+                TemplateItem::Separator(c) if !"-./,':; ".contains(*c) => {
+                    return Err(format_error(format!("invalid datetime format separator: \"{c}\"")));
                 }
-                TemplateItem::Literal(c) => {
-                    let rest = reader.rest.strip_prefix(*c);
-                    reader.rest = rest.ok_or_else(|| format_error(format!("unmatched format character \"{c}\"")))?;
+                TemplateItem::Field { name, .. }
+                    if TIME_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) =>
+                {
+                    has_time = true
                 }
-                TemplateItem::Field { name, .. } => {
-                    if name.starts_with("TZ") {
-                        zone_sign.get_or_insert(if reader.rest.trim_start().starts_with('-') { -1 } else { 1 });
-                    } else if TIME_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-                        has_time = true;
-                    } else {
-                        has_date = true;
-                    }
-                    let digits_follow =
-                        matches!(items.get(at + 1), Some(TemplateItem::Field { name, .. }) if *name != "TZH");
-                    reader.read_field(name, !digits_follow)?;
-                }
+                TemplateItem::Field { name, .. } => has_date |= !name.starts_with("TZ"),
+                _ => {}
             }
         }
-        if !reader.rest.trim_start().is_empty() {
-            return Err(format_error("trailing characters remain in input string after datetime format"));
-        }
-        let (ty, fields) = (type_with(has_date, has_time, zone_sign.is_some())?, reader.parsed);
-        let (hours, minutes) = (fields.zone_hours.unwrap_or(0).abs(), fields.zone_minutes);
-        if hours > 15 || !(0..60).contains(&minutes) {
-            let message = format!("time zone displacement out of range: \"{text}\"");
-            return Err(SqlError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message));
-        }
-        let days = has_date.then(|| fields.to_days_since_2000(text)).transpose()?;
+        let fields = Fields::read(text, &items, Matching::Exact)?;
+        let seconds_east = fields.seconds_east(text)?;
+        let ty = type_with(has_date, has_time, seconds_east.is_some())?;
+        let days = has_date.then(|| fields.days_since_2000(text).map(i64::from)).transpose()?;
         if let Some(days) = days.filter(|_| has_time) {
             check_timestamp_range(days.checked_mul(DAY_MICROS).ok_or_else(|| out_of_range("timestamp"))?)?;
         }
-        let seconds_east = zone_sign.map(|sign| sign * (hours * 3600 + minutes * 60) as i32);
-        Ok(DateTime { ty, days, micros: fields.to_time_of_day_micros(text)?, seconds_east })
+
+        Ok(DateTime { ty, days, micros: fields.micros_of_day(text)?, seconds_east })
     }
 
     fn local_micros(&self) -> i128 {

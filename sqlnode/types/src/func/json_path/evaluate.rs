@@ -45,6 +45,8 @@ struct Scope<'a> {
     last: i64,
     /// True in lax mode and after `.**`, where a step that does not fit an item yields nothing.
     is_lenient: bool,
+    /// True if the caller suppresses the errors that the document causes.
+    is_silent: bool,
 }
 
 impl Scope<'_> {
@@ -59,8 +61,14 @@ impl Scope<'_> {
 
 impl Evaluator<'_> {
     /// Returns the items found up to the first error, and that error.
-    pub(super) fn run<'v>(&'v self, root: &'v Node, one_suffices: bool) -> (Vec<Item<'v>>, Result<()>) {
-        let (scope, mut found) = (Scope { current: None, last: 0, is_lenient: self.is_lax }, self.sequence());
+    pub(super) fn run<'v>(
+        &'v self,
+        root: &'v Node,
+        one_suffices: bool,
+        is_silent: bool,
+    ) -> (Vec<Item<'v>>, Result<()>) {
+        let (scope, mut found) =
+            (Scope { current: None, last: 0, is_lenient: self.is_lax, is_silent }, self.sequence());
         let outcome = self.evaluate(root, scope, one_suffices && self.is_lax, &mut found);
         (std::mem::take(&mut found.items).into(), outcome)
     }
@@ -136,11 +144,20 @@ impl Evaluator<'_> {
         let lenient_from = steps.iter().position(|step| matches!(step, Step::Descendants(..))).unwrap_or(usize::MAX);
         let mut first = self.sequence();
         let mut stack = vec![(self.evaluate(base, scope, false, &mut first), first)];
+        // For each `.**` that is at its starting item: its place in the stack, and the number of items after that one.
+        // These are visited even if the starting item fails silently.
+        let mut at_start: Vec<(usize, usize)> = Vec::new();
         while let Some((outcome, pending)) = stack.last_mut() {
             self.context.check_cancel()?;
             let Some(item) = pending.items.pop_front() else {
-                outcome.clone()?;
+                let outcome = outcome.clone();
                 stack.pop();
+                at_start
+                    .retain(|(level, members)| stack.get(*level).is_some_and(|(_, rest)| rest.items.len() == *members));
+                match at_start.last().filter(|_| outcome.is_err()) {
+                    Some((level, _)) => suppress(outcome).map(|_| stack.truncate(level + 1))?,
+                    None => outcome?,
+                }
                 continue;
             };
             let at = stack.len() - 1;
@@ -148,7 +165,12 @@ impl Evaluator<'_> {
                 Some(step) => {
                     let scope = Scope { is_lenient: scope.is_lenient || at > lenient_from, ..scope };
                     let mut next = self.sequence();
-                    stack.push((self.apply_to_any(step, item, scope, &mut next), next));
+                    let is_container = matches!(item.json(), Some(Json::Array(_) | Json::Object(_)));
+                    let outcome = self.apply_to_any(step, item, scope, &mut next);
+                    if scope.is_silent && is_container && matches!(step, Step::Descendants(0, _)) {
+                        at_start.push((stack.len(), next.items.len().saturating_sub(1)));
+                    }
+                    stack.push((outcome, next));
                 }
                 None if one_suffices => return out.push(item),
                 None => out.push(item)?,
@@ -273,6 +295,7 @@ impl Evaluator<'_> {
     }
 
     fn test(&self, predicate: &Node, scope: Scope<'_>) -> Result<Truth> {
+        let scope = Scope { is_silent: true, ..scope };
         match predicate {
             Node::Binary(operator @ (Operator::And | Operator::Or), left, right) => {
                 let (decisive, left) = (*operator == Operator::Or, self.test(left, scope)?);

@@ -48,7 +48,7 @@ impl<'a> Request<'a> {
             object_ids: Default::default(),
             memory: Default::default(),
         };
-        let (items, outcome) = evaluator.run(&path.root, one_suffices);
+        let (items, outcome) = evaluator.run(&path.root, one_suffices, self.is_silent);
         finish(items, if self.is_silent { suppress(outcome)?.is_some() } else { outcome.map(|()| true)? })
     }
 

@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-use crate::func::string::{lowercase_char, uppercase_char};
+use crate::func::letters::{Letters, lowercase_char, uppercase_char};
 
 static DECIMAL_DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
 static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Assigned}").expect("the pattern is valid"));
@@ -12,14 +12,19 @@ static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Assigned}").
 #[derive(Debug)]
 pub(super) enum Class {
     Named(fn(char) -> bool),
+    /// A class that is the same in all collations.
+    Fixed(fn(char) -> bool),
     /// A Unicode property, such as `\p{L}`.
     Property(Regex),
 }
 
 impl Class {
-    fn contains(&self, c: char) -> bool {
+    fn contains(&self, c: char, letters: Letters) -> bool {
         match self {
-            Class::Named(test) => test(c),
+            // The last code point is unassigned, and so in no class.
+            Class::Named(test) if !letters.knows(c) => test(char::MAX),
+            Class::Named(test) if letters.is_icu() && c.is_numeric() && has_property(&DECIMAL_DIGIT, c) => test('0'),
+            Class::Named(test) | Class::Fixed(test) => test(c),
             Class::Property(property) => has_property(property, c),
         }
     }
@@ -56,8 +61,8 @@ pub(super) fn class_by_name(name: &str, ignore_case: bool) -> Option<Class> {
         "alnum" => |c| c != '_' && is_word(c),
         "word" => is_word,
         "digit" => |c: char| c.is_ascii_digit(),
-        "xdigit" => |c: char| c.is_ascii_hexdigit(),
-        "ascii" => |c: char| c.is_ascii(),
+        "xdigit" => return Some(Class::Fixed(|c| c.is_ascii_hexdigit())),
+        "ascii" => return Some(Class::Fixed(|c| c.is_ascii())),
         "space" => is_space,
         "blank" => |c| matches!(c, ' ' | '\t'),
         "cntrl" => char::is_control,
@@ -88,19 +93,26 @@ pub(super) struct CharSet {
     classes: Vec<Class>,
     negated: bool,
     ignore_case: bool,
+    letters: Letters,
     /// The ASCII members, one bit each.
     pub(super) ascii: u128,
 }
 
 impl CharSet {
-    pub(super) fn new(mut ranges: Vec<(u32, u32)>, classes: Vec<Class>, negated: bool, ignore_case: bool) -> CharSet {
+    pub(super) fn new(
+        mut ranges: Vec<(u32, u32)>,
+        classes: Vec<Class>,
+        negated: bool,
+        ignore_case: bool,
+        letters: Letters,
+    ) -> CharSet {
         ranges.sort_unstable();
         ranges.dedup_by(|next, kept| {
             let overlaps = next.0 <= kept.1;
             kept.1 = if overlaps { kept.1.max(next.1) } else { kept.1 };
             overlaps
         });
-        let set = CharSet { ranges, classes, negated, ignore_case, ascii: 0 };
+        let set = CharSet { ranges, classes, negated, ignore_case, letters, ascii: 0 };
         let ascii = (0..128u8).filter(|byte| set.test(char::from(*byte))).fold(0, |bits, byte| bits | 1 << byte);
         CharSet { ascii, ..set }
     }
@@ -114,7 +126,10 @@ impl CharSet {
             let at = self.ranges.partition_point(|range| range.1 < c as u32);
             self.ranges.get(at).is_some_and(|range| range.0 <= c as u32)
         };
-        let in_other_case = || self.ignore_case && (in_ranges(lowercase_char(c)) || in_ranges(uppercase_char(c)));
-        (in_ranges(c) || in_other_case() || self.classes.iter().any(|class| class.contains(c))) != self.negated
+        let in_other_case = || {
+            self.ignore_case && self.letters.knows(c) && (in_ranges(lowercase_char(c)) || in_ranges(uppercase_char(c)))
+        };
+        (in_ranges(c) || in_other_case() || self.classes.iter().any(|class| class.contains(c, self.letters)))
+            != self.negated
     }
 }

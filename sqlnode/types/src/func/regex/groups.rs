@@ -9,7 +9,6 @@ use super::program::{Part, Shape};
 use super::simulation::{Origin, Simulation};
 use crate::error::Result;
 use crate::func::arguments::check_result_size;
-use crate::func::string::lowercase_char;
 
 /// The byte ranges of a match and of its groups. The first is the whole match.
 pub(in crate::func) type Groups = Vec<Option<Range<usize>>>;
@@ -95,7 +94,10 @@ impl Simulation<'_> {
         let (group, text) = (&self.subject[group], &self.subject[span]);
         group == text
             || (self.program.tables.ignore_case
-                && group.chars().map(lowercase_char).eq(text.chars().map(lowercase_char)))
+                && group
+                    .chars()
+                    .map(|c| self.program.tables.cases(c).0)
+                    .eq(text.chars().map(|c| self.program.tables.cases(c).0)))
     }
 
     fn divide_sequence(

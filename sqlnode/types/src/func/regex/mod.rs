@@ -6,6 +6,7 @@
 
 mod class;
 mod groups;
+mod posix;
 mod prefilter;
 mod program;
 mod simulation;
@@ -17,6 +18,7 @@ use std::rc::Rc;
 
 use regex::Regex;
 
+use super::letters::Letters;
 use crate::context::EvalContext;
 use crate::error::Result;
 pub(super) use groups::Groups;
@@ -50,12 +52,23 @@ impl Pattern {
     /// Compiles a pattern with PostgreSQL's syntax and flags. Recent ones are cached, because a statement usually
     /// applies the same pattern to every row.
     pub(super) fn compile(pattern: &str, flags: &str, context: &EvalContext<'_>) -> Result<Rc<Pattern>> {
+        Pattern::compile_for(Letters::Simple, pattern, flags, context)
+    }
+
+    pub(super) fn compile_for(
+        letters: Letters,
+        pattern: &str,
+        flags: &str,
+        context: &EvalContext<'_>,
+    ) -> Result<Rc<Pattern>> {
         CACHE.with_borrow_mut(|recent| {
-            if let Some(at) = recent.iter().position(|cached| cached.0 == pattern && cached.1 == flags) {
+            if let Some(at) = recent.iter().position(|cached| {
+                cached.0 == pattern && cached.1 == flags && cached.2.program.tables.letters == letters
+            }) {
                 recent[..=at].rotate_right(1);
                 return Ok(Rc::clone(&recent[0].2));
             }
-            let (root, tables) = syntax::parse(pattern, flags)?;
+            let (root, tables) = syntax::parse(pattern, flags, letters)?;
             let program = Program::compile(&root, tables, pattern.len(), context)?;
             let compiled = Rc::new(Pattern { root, program, searched_bytes: Cell::new(0), prefilter: OnceCell::new() });
             if compiled.program.states.len().max(pattern.len()) <= CACHED_STATES_MAX {

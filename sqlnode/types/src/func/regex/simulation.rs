@@ -160,6 +160,7 @@ impl<'a> Simulation<'a> {
 
     fn holds(&self, constraint: Constraint, at: usize) -> bool {
         let (before, after) = self.subject.split_at(at);
+        let is_word = |c: char| self.program.tables.letters.knows(c) && is_word(c);
         let words = || (before.ends_with(is_word), after.starts_with(is_word));
         match constraint {
             Constraint::TextStart => before.is_empty(),

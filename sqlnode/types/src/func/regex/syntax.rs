@@ -1,8 +1,9 @@
 //! Parses PostgreSQL's advanced regular expressions and their flags into a tree.
 
 use super::class::{CharSet, Class, class_by_letter, class_by_name, is_space};
+use super::posix::{Flavor, character_by_name, to_advanced};
 use crate::error::{Result, SqlError, SqlState};
-use crate::func::string::{lowercase_char, uppercase_char};
+use crate::func::letters::{Letters, lowercase_char, uppercase_char};
 
 /// Maximum length of a pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
@@ -85,6 +86,14 @@ pub(super) struct Tables {
     /// An inner lookaround comes before the one that contains it.
     pub(super) lookarounds: Vec<Lookaround>,
     pub(super) ignore_case: bool,
+    pub(super) letters: Letters,
+}
+
+impl Tables {
+    /// Returns a character in lower and upper case if case is ignored, and otherwise twice as it is.
+    pub(super) fn cases(&self, c: char) -> (char, char) {
+        if self.ignore_case && self.letters.knows(c) { (lowercase_char(c), uppercase_char(c)) } else { (c, c) }
+    }
 }
 
 fn invalid_regex_error(reason: &str) -> SqlError {
@@ -100,18 +109,21 @@ fn invalid_escape_error() -> SqlError {
 }
 
 /// Parses a pattern with PostgreSQL's flags (`i`, `c`, `n`, `s`, `x` and so on). The caller handles `g`.
-pub(super) fn parse(pattern: &str, flags: &str) -> Result<(Node, Tables)> {
+pub(super) fn parse(pattern: &str, flags: &str, letters: Letters) -> Result<(Node, Tables)> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(too_complex_error());
     }
-    let mut parser = Parser { rest: pattern, ..Parser::default() };
+    let mut parser = Parser { rest: pattern, tables: Tables { letters, ..Tables::default() }, ..Parser::default() };
     for flag in flags.chars().filter(|flag| *flag != 'g') {
-        if !parser.apply_flag(flag)? {
+        // Outside the pattern, PostgreSQL takes `e` for `b`.
+        if !parser.apply_flag(if flag == 'e' { 'b' } else { flag }) {
             let message = format!("invalid regular expression option: \"{flag}\"");
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
     }
     parser.parse_prefixes()?;
+    let translated = parser.flavor.filter(|_| !parser.is_literal).map(|flavor| to_advanced(parser.rest, flavor));
+    parser.rest = translated.as_deref().unwrap_or(parser.rest);
     let root = match parser.is_literal {
         true => Node::Sequence(parser.rest.chars().map(|c| parser.literal(c as u32)).collect()),
         false => parser.alternatives(0)?,
@@ -127,6 +139,8 @@ struct Parser<'a> {
     rest: &'a str,
     tables: Tables,
     is_literal: bool,
+    /// `None` for an advanced regular expression.
+    flavor: Option<Flavor>,
     /// True if whitespace and comments are ignored.
     is_expanded: bool,
     /// True if a dot and a negated set do not match a line break.
@@ -146,7 +160,7 @@ enum Member {
 
 impl Parser<'_> {
     /// Applies a flag. Returns false if there is no such flag.
-    fn apply_flag(&mut self, flag: char) -> Result<bool> {
+    fn apply_flag(&mut self, flag: char) -> bool {
         match flag {
             'i' | 'c' => self.tables.ignore_case = flag == 'i',
             'n' | 'm' | 's' | 'p' | 'w' => {
@@ -155,10 +169,11 @@ impl Parser<'_> {
             }
             'x' | 't' => self.is_expanded = flag == 'x',
             'q' => self.is_literal = true,
-            'b' | 'e' => return Err(SqlError::unsupported(format!("the regular expression option \"{flag}\""))),
-            _ => return Ok(false),
+            'b' => (self.flavor, self.is_literal) = (Some(Flavor::Basic), false),
+            'e' => (self.flavor, self.is_literal) = (Some(Flavor::Extended), false),
+            _ => return false,
         }
-        Ok(true)
+        true
     }
 
     /// Parses `***=`, `***:` and embedded flags such as `(?i)`, which only the start of a pattern can have.
@@ -167,14 +182,18 @@ impl Parser<'_> {
         if self.is_literal {
             return Ok(());
         }
-        self.eat("***:");
-        let Some(rest) = self.rest.strip_prefix("(?").filter(|rest| rest.starts_with(char::is_alphabetic)) else {
+        if self.eat("***:") {
+            self.flavor = None;
+        }
+        let Some(rest) =
+            self.rest.strip_prefix("(?").filter(|rest| rest.starts_with(char::is_alphabetic) && self.flavor.is_none())
+        else {
             return Ok(());
         };
         let invalid = || invalid_regex_error("invalid embedded option");
         let (flags, rest) = rest.split_once(')').ok_or_else(invalid)?;
         self.rest = rest;
-        flags.chars().try_for_each(|flag| if self.apply_flag(flag)? { Ok(()) } else { Err(invalid()) })
+        flags.chars().try_for_each(|flag| if self.apply_flag(flag) { Ok(()) } else { Err(invalid()) })
     }
 
     fn eat(&mut self, prefix: &str) -> bool {
@@ -289,12 +308,8 @@ impl Parser<'_> {
 
     fn literal(&self, code: u32) -> Node {
         // No text contains NUL, so it stands for a code that is no character.
-        let c = char::from_u32(code).unwrap_or_default();
-        Node::Atom(if self.tables.ignore_case {
-            Atom::Char(lowercase_char(c), uppercase_char(c))
-        } else {
-            Atom::Char(c, c)
-        })
+        let (lower, upper) = self.tables.cases(char::from_u32(code).unwrap_or_default());
+        Node::Atom(Atom::Char(lower, upper))
     }
 
     fn parenthesized(&mut self, depth: usize) -> Result<Node> {
@@ -423,7 +438,7 @@ impl Parser<'_> {
         if self.tables.sets.len() >= CLASSES_MAX || classes.len() > 64 {
             return Err(too_complex_error());
         }
-        self.tables.sets.push(CharSet::new(ranges, classes, negated, self.tables.ignore_case));
+        self.tables.sets.push(CharSet::new(ranges, classes, negated, self.tables.ignore_case, self.tables.letters));
         Ok(Node::Atom(Atom::Set(self.tables.sets.len() - 1)))
     }
 
@@ -466,8 +481,9 @@ impl Parser<'_> {
                 .map(Member::Class)
                 .ok_or_else(|| invalid_regex_error("invalid character class")),
             Ok(c) => Ok(Member::Char(c as u32)),
-            Err(_) if name.is_empty() => Err(invalid_regex_error("invalid collating element")),
-            Err(_) => Err(SqlError::unsupported("a named collating element in a regular expression")),
+            Err(_) => character_by_name(name)
+                .map(Member::Char)
+                .ok_or_else(|| invalid_regex_error("invalid collating element")),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::datum::text_search::configuration::SIMPLE;
 use crate::datum::{TextSearchConfiguration, Value};
 use crate::error::{Result, SqlError, SqlState};
 use crate::func::entry::Call;
-use crate::func::string::lowercase_char;
+use crate::func::letters::lowercase_char;
 
 /// Longer words are not stemmed. They belong to no language, and some stemmers recurse.
 const STEMMED_BYTES_MAX: usize = 1_000;
