@@ -38,7 +38,8 @@ pub struct Program {
     /// The name of the variable in each slot.
     pub variables: Vec<String>,
     pub found: Slot,
-    pub conflict: NameConflict,
+    /// The `#variable_conflict` option.
+    pub conflict: Option<NameConflict>,
     /// All embedded SQL, for checking its syntax.
     pub sql: Vec<Arc<Sql>>,
     /// The types of all declarations, for checking that they exist.
@@ -143,6 +144,11 @@ pub enum Action {
     Assert(Arc<Sql>, Option<Arc<Sql>>),
     Run(Query, Option<Destination>),
     Perform(Arc<Sql>),
+    /// COMMIT or ROLLBACK.
+    EndTransaction {
+        commits: bool,
+    },
+    /// CALL, or DO.
     Call(Arc<Sql>, Vec<CallArgument>),
     Diagnostics {
         stacked: bool,
@@ -169,6 +175,8 @@ pub struct Target {
 pub enum Step {
     Field(String),
     Subscripts(Vec<Arc<Sql>>),
+    /// The lower and upper bound in each dimension.
+    Slice(Vec<[Option<Arc<Sql>>; 2]>),
 }
 
 /// An INTO clause.
@@ -206,6 +214,8 @@ pub enum Loop {
 #[derive(Debug)]
 pub struct Open {
     pub cursor: Slot,
+    /// True if the variable cannot receive a generated name.
+    pub is_constant: bool,
     pub arguments: Vec<(Target, Arc<Sql>)>,
     pub query: Query,
     /// False for `NO SCROLL`.
@@ -234,7 +244,7 @@ pub struct Raise {
     pub options: Vec<(Diagnostic, Arc<Sql>)>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     Debug,
     Log,
@@ -283,6 +293,8 @@ impl Action {
             Action::Run(Query::Static(_), _) => "SQL statement",
             Action::Run(..) => "EXECUTE",
             Action::Perform(_) => "PERFORM",
+            Action::EndTransaction { commits: true } => "COMMIT",
+            Action::EndTransaction { commits: false } => "ROLLBACK",
             Action::Call(..) => "CALL",
             Action::Diagnostics { .. } => "GET DIAGNOSTICS",
             Action::Open(_) => "OPEN",

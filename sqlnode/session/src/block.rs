@@ -22,6 +22,9 @@ mod isolation;
 mod roles;
 mod system_time;
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use rockpool_sql::two_phase::TwoPhaseAction;
 use rockpool_sql::{
     CopyStatement, Discard, FetchCursor, MemoryReservation, RoleStatement, Savepoint, SessionInfo, SetValue, SqlError,
@@ -157,6 +160,8 @@ pub(crate) struct TransactionBlock {
     /// True during a query of several statements, whose implicit transaction counts as a block for locks, cursors and `SET LOCAL`.
     pub(crate) in_script: bool,
     notices: Vec<Notice>,
+    /// The full form of the notices of RAISE, by their positions in `notices`.
+    pub(crate) raised: BTreeMap<usize, Arc<rockpool_sql::RaisedNotice>>,
     info: SessionInfo,
     logged_in_as_superuser: bool,
     settings_version: u64,
@@ -188,10 +193,12 @@ impl TransactionBlock {
             chain: false,
             in_script: false,
             notices: Vec::new(),
+            raised: BTreeMap::new(),
             info: SessionInfo::new(user, database),
             logged_in_as_superuser: superuser,
             settings_version: 0,
         };
+        block.info.set_setting_rules(Arc::new(settings.clone()));
         block.replace_settings(settings);
         block
     }
@@ -562,8 +569,8 @@ impl TransactionBlock {
 
     /// Collects the notices that a statement raised, unless `client_min_messages` suppresses them.
     pub(crate) fn collect_statement_notices(&mut self) {
-        let notices = match self.info.state.lock() {
-            Ok(mut state) => std::mem::take(&mut state.notices),
+        let (notices, mut raised) = match self.info.state.lock() {
+            Ok(mut state) => (std::mem::take(&mut state.notices), std::mem::take(&mut state.routines.raised)),
             Err(_) => return,
         };
         let quiet = ["warning", "error", "fatal", "panic"];
@@ -577,9 +584,14 @@ impl TransactionBlock {
             state: raised.state,
             message: raised.message,
         };
-        self.notices.extend(
-            notices.into_iter().map(notice).filter(|notice| notice.level == NoticeLevel::Warning || !is_quiet()),
-        );
+        for (at, notice) in notices.into_iter().map(notice).enumerate() {
+            // RAISE has already applied the setting, as its routine saw it.
+            let raised = raised.remove(&at);
+            if raised.is_some() || notice.level == NoticeLevel::Warning || !is_quiet() {
+                self.raised.extend(raised.map(|raised| (self.notices.len(), raised)));
+                self.notices.push(notice);
+            }
+        }
     }
 
     fn change_settings(&mut self, change: impl FnOnce(&mut Settings) -> Result<(), SqlError>) -> Result<(), SqlError> {
@@ -669,6 +681,7 @@ impl TransactionBlock {
 
     /// Removes and returns the queued notices.
     pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
+        self.raised.clear();
         let notices = std::mem::take(&mut self.notices);
         let is_quiet = || matches!(self.settings.get("client_min_messages"), Some("error" | "fatal" | "panic"));
         if notices.is_empty() || is_quiet() { Vec::new() } else { notices }

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 use rockpool_proto::limits::PG_PREPARED_MAX;
 use rockpool_sql::{
-    DeclareCursor, FetchCursor, FetchDirection, MemoryReservation, Prepared, Row, SqlError, SqlState, row_bytes,
+    DeclareCursor, FetchCursor, FetchDirection, MemoryReservation, Prepared, RoutineCursor, Row, SqlError, SqlState,
+    row_bytes,
 };
 
 use crate::streamed::{StreamFetch, StreamHandle, forward_only_error};
@@ -188,8 +189,18 @@ impl Cursors {
         });
     }
 
-    pub(crate) fn position_newest(&mut self, at: usize) {
-        self.open.last_mut().into_iter().for_each(|cursor| cursor.at = at);
+    /// Lists the cursors for a statement's routines, which can use the materialized ones if `may_move`.
+    pub(crate) fn lend(&self, may_move: bool) -> Vec<(String, Option<RoutineCursor>)> {
+        let copy =
+            |it: &Cursor| RoutineCursor::new(it.declared.clone(), Arc::clone(&it.query), Arc::clone(&it.rows), it.at);
+        self.open
+            .iter()
+            .map(|it| (it.declared.name.clone(), (may_move && it.stream.is_none()).then(|| copy(it))))
+            .collect()
+    }
+
+    pub(crate) fn set_position(&mut self, name: &str, at: usize) {
+        self.open.iter_mut().filter(|cursor| cursor.declared.name == name).for_each(|cursor| cursor.at = at);
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<&Cursor, SqlError> {

@@ -131,7 +131,7 @@ const KNOWN_SETTINGS: &[SettingDefinition] = &[
     unreported_setting("row_security", "on", SettingType::Bool),
     unreported_setting("search_path", DEFAULT_SEARCH_PATH, SettingType::Text),
     unreported_setting("server_version_num", "150000", SettingType::Fixed),
-    unreported_setting("session_replication_role", "origin", SettingType::OneOf(&["origin", "local"])),
+    unreported_setting("session_replication_role", "origin", SettingType::OneOf(&["origin", "replica", "local"])),
     unreported_setting("statement_timeout", "0", SettingType::Duration),
     unreported_setting(
         "synchronous_commit",
@@ -345,6 +345,10 @@ impl Settings {
             })?,
             None => text,
         };
+        if name == "session_replication_role" && text == "replica" && !self.is_on("is_superuser") {
+            let message = format!("permission denied to set parameter \"{name}\"");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
         if self.session.len() + self.local.len() >= SETTING_OVERRIDES_MAX {
             return Err(SqlError::new(
                 SqlState::PROGRAM_LIMIT_EXCEEDED,

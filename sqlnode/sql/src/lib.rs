@@ -68,7 +68,9 @@ pub use prepare::{
     Caches, Outcome, Prepared, check_deferred, execute, execute_with, execute_without_backfill, prepare,
     replan_if_stale, stored_role,
 };
-pub use prepare::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
+pub use prepare::{
+    RoutineCursor, RoutineEffects, RoutineInput, SuspendedCall, run_deferred_triggers, take_routine_effects,
+};
 pub use rockpool_catalog::sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
 pub use rockpool_catalog::session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,
@@ -88,7 +90,7 @@ pub use rockpool_plan::env::{row_bytes, undecoded_param};
 pub use rockpool_plan::{Column, TableAccess};
 pub use role_change::RoleChange;
 
-pub use rockpool_catalog::session::{Notification, SchemaChangeMode};
+pub use rockpool_catalog::session::{Notification, RaisedNotice, SchemaChangeMode, SettingRules};
 pub use rockpool_plan::system::StoredRole;
 /// The types used in this crate's signatures. Use `rockpool-types` directly to parse and format values.
 pub use rockpool_types::{

@@ -74,6 +74,9 @@ _ => None,
                     }
                 }
             }
+            Output::Flush => {
+                session.schema_changes_committed_by_call().iter().for_each(|change| self.record(change, Outcome::Ok, ""));
+            }
             // An error's message may quote values, so only its code is recorded.
             Output::Reply(Reply::Error(error)) => {
                 if let Some(change) = self.running.take() {

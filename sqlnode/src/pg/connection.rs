@@ -325,7 +325,12 @@ impl Connection {
                 self.queue_reply(ready);
             }
             Output::Reply(reply) => self.queue_reply(reply),
-            Output::Flush => self.flush().await?,
+            Output::Flush => {
+                self.flush().await?;
+                // A later retry must undo neither the replies nor the advisory locks from before this point.
+                self.output_len_at_start = 0;
+                self.locks.begin_attempt(self.session.settings().lock_timeout(), false).await;
+            }
             Output::Start { timeout } => self.start_statement_timer(timeout),
             Output::Stop => self.stop_statement_timer(),
             Output::Finished { statement, took } => {
@@ -428,7 +433,10 @@ None => self.commit_and_finish_job().await,
             self.shared.metrics.statement_failed(error.state.as_str());
         }
         self.output.encoding = self.session.settings().client_encoding();
-        self.output.put_reply(reply);
+        match reply {
+            Reply::Notice(_) if let Some(raised) = self.session.take_raised_notice() => self.output.put_raised_notice(&raised),
+            reply => self.output.put_reply(reply),
+        }
     }
 
     /// Appends a cursor's rows to the output buffer.

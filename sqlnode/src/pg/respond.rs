@@ -191,6 +191,14 @@ impl Outbox {
             Severity::Error => "ERROR",
             Severity::Fatal => "FATAL",
         };
+        self.put_message(&ErrorResponse::new(Self::report_fields(severity, error)));
+    }
+
+    pub(crate) fn put_raised_notice(&mut self, notice: &rockpool_sql::RaisedNotice) {
+        self.put_message(&NoticeResponse::new(Self::report_fields(notice.severity, &notice.report)));
+    }
+
+    fn report_fields(severity: &str, error: &SqlError) -> Vec<(u8, String)> {
         let mut fields = vec![
             (b'S', severity.to_owned()),
             (b'V', severity.to_owned()),
@@ -211,7 +219,7 @@ impl Outbox {
         fields.extend(error.context().map(|context| (b'W', truncate_field(context).to_owned())));
         fields.extend(error.routine.map(|routine| (b'R', routine.to_owned())));
         fields.extend(error.position.map(|position| (b'P', position.to_string())));
-        self.put_message(&ErrorResponse::new(fields));
+        fields
     }
 }
 

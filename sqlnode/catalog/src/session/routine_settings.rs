@@ -1,10 +1,40 @@
 //! Changes a setting in the copy of a session that a routine runs in.
 
+use std::sync::Arc;
+
 use rockpool_types::{Result, SqlError, SqlState, date_style_setting, quote_identifier, time_zone_setting};
 
-use super::SessionInfo;
+use super::{SessionInfo, lock_session_state};
+
+/// The types and defaults of a session's settings.
+pub trait SettingRules: std::fmt::Debug + Send + Sync {
+    /// Fails unless `SET` accepts the value.
+    fn check(&self, name: &str, value: &str) -> Result<()>;
+
+    /// Returns the value after `RESET`.
+    fn default_value(&self, name: &str) -> Result<String>;
+}
 
 impl SessionInfo {
+    pub fn set_setting_rules(&self, rules: Arc<dyn SettingRules>) {
+        lock_session_state(&self.state).routines.setting_rules = Some(rules);
+    }
+
+    /// Checks a new value for a setting, or returns its default if there is none.
+    pub fn resolve_setting(&self, name: &str, value: Option<&str>) -> Result<String> {
+        let rules = lock_session_state(&self.state).routines.setting_rules.clone();
+        match (rules, value) {
+            (rules, Some(value)) => rules.map_or(Ok(()), |rules| rules.check(name, value)).map(|()| value.to_owned()),
+            (Some(rules), None) => rules.default_value(name),
+            (None, None) => Err(SqlError::unsupported("RESET without a client's session")),
+        }
+    }
+
+    /// Returns true under `session_replication_role = replica`.
+    pub fn acts_as_replica(&self) -> bool {
+        self.settings.get("session_replication_role").is_some_and(|value| value == "replica")
+    }
+
     pub fn set_for_routine(&mut self, name: &str, value: &str) -> Result<()> {
         let invalid = || {
             SqlError::new(

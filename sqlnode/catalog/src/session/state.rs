@@ -48,6 +48,13 @@ pub struct RoutineState {
     pub copy_step: Option<super::CopyStep>,
     /// The last statement's `rockpool_sql::RoutineEffects`, which hold plans that this module can't name.
     pub effects: Option<Arc<dyn std::any::Any + Send + Sync>>,
+    /// The running statement's `rockpool_sql::RoutineInput`.
+    pub input: Option<Arc<dyn std::any::Any + Send + Sync>>,
+    /// True if the running statement may stop at a routine's COMMIT or ROLLBACK.
+    pub may_suspend: bool,
+    pub(super) setting_rules: Option<Arc<dyn super::SettingRules>>,
+    /// The full form of some queued notices, by their positions.
+    pub raised: BTreeMap<usize, Arc<super::RaisedNotice>>,
     unnamed_cursors: u64,
 }
 
@@ -89,6 +96,7 @@ pub fn count_session_output(session: &SessionInfo) -> (usize, usize) {
 /// Discards the notices and setting changes queued since they were counted, before a statement is rerun.
 pub fn truncate_session_output(session: &SessionInfo, (notices, settings): (usize, usize)) {
     let mut state = lock_session_state(&session.state);
+    state.routines.raised.retain(|at, _| *at < notices);
     state.notices.truncate(notices);
     state.changed_settings.truncate(settings);
 }

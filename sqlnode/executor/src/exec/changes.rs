@@ -56,8 +56,8 @@ fn run_change(
     runtime: &Runtime<'_>,
     sink: &mut dyn RowSink,
 ) -> Result<u64> {
-    let earlier = apply_ctes(ctes, store, runtime)?;
-    let applied = apply(change, store, runtime)?;
+    let mut earlier = apply_ctes(ctes, store, runtime)?;
+    let applied = apply(change, earlier.last_mut(), store, runtime)?;
     earlier.into_iter().try_for_each(|foreign| foreign.run_checks_and_actions(store, runtime))?;
     applied.finish(store, runtime, sink)
 }
@@ -84,16 +84,21 @@ fn apply_ctes<'a>(
     let mut pending = Vec::new();
     for (number, change) in ctes {
         runtime.overwritten.borrow_mut().get_or_insert_default();
-        let Applied { returned, foreign, .. } = apply(change, store, runtime)?;
+        let Applied { returned, foreign, .. } = apply(change, pending.last_mut(), store, runtime)?;
         runtime.ctes.borrow_mut().insert(*number, Rc::new(returned));
         pending.push(foreign);
     }
     Ok(pending)
 }
 
-fn apply<'a>(change: &'a Change, store: &mut dyn Store, runtime: &Runtime<'_>) -> Result<Applied<'a>> {
+fn apply<'a>(
+    change: &'a Change,
+    previous: Option<&mut ForeignChecks<'_>>,
+    store: &mut dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<Applied<'a>> {
     if let Some(mut latest) = runtime.latest_store() {
-        return super::triggers::apply_row_by_row(change, &mut *latest, &Context::new(store, runtime));
+        return super::triggers::apply_row_by_row(change, previous, &mut *latest, &Context::new(store, runtime));
     }
     match change {
         Change::Insert(insert) => apply_insert(insert, store, runtime),

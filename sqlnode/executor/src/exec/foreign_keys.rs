@@ -167,6 +167,10 @@ impl<'a> ForeignChecks<'a> {
             Some(latest) => &mut **latest,
             None => store,
         };
+        if runtime.session.acts_as_replica() {
+            // PostgreSQL enforces foreign keys with triggers, so this setting turns them off too.
+            while self.added.pop(runtime)?.is_some() || self.removed.pop(runtime)?.is_some() {}
+        }
         while let Some(removed) = self.removed.pop(runtime)? {
             let Some(parent) = runtime.catalog.table_by_id(removed.table) else { continue };
             let referrers: Vec<(Arc<Table>, ForeignKey)> = runtime

@@ -62,7 +62,10 @@ impl Definitions<'_> {
             RoutineText::Default(at) => {
                 Some(self.render_expression(routine?.parameters.get(at)?.default.as_ref()?, None, false))
             }
-            RoutineText::Trigger { pretty } => self.render_trigger(trigger?, pretty),
+            RoutineText::Trigger { pretty } => self
+                .catalog
+                .table_trigger_by_id(oid)
+                .and_then(|it| self.render_trigger(it.definition, it.table, pretty)),
             RoutineText::TriggerCondition => self.render_trigger_condition(trigger?, false),
             RoutineText::TriggerAction => self.render_trigger_action(trigger?),
             _ => None,
@@ -144,7 +147,7 @@ impl Definitions<'_> {
         Some(format!("EXECUTE FUNCTION {}({arguments})", self.text.catalog.function_name(trigger.function)?))
     }
 
-    fn render_trigger(&self, trigger: &Trigger, pretty: bool) -> Option<String> {
+    fn render_trigger(&self, trigger: &Trigger, holder: &rockpool_catalog::Table, pretty: bool) -> Option<String> {
         let (table, names) = (self.catalog.table_by_id(trigger.table)?, self.text.catalog);
         let events = trigger.events.iter().map(|event| match event {
             TriggerEvent::Update if !trigger.columns.is_empty() => {
@@ -153,9 +156,9 @@ impl Definitions<'_> {
             _ => event.name().to_owned(),
         });
         let on = if pretty {
-            names.relation_name(table.id)?
+            names.relation_name(holder.id)?
         } else {
-            format!("{}.{}", quote_identifier(&table.schema), quote_identifier(&table.name))
+            format!("{}.{}", quote_identifier(&holder.schema), quote_identifier(&holder.name))
         };
         let noun = if trigger.constraint.is_some() { "CONSTRAINT TRIGGER" } else { "TRIGGER" };
         let mut clauses = vec![format!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rockpool_catalog::session::Row;
 use rockpool_catalog::{
     Catalog, Deferral, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineType, StoredExpr,
-    SupportFunction, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming, routine_type_name,
+    SupportFunction, Table, TableTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming, routine_type_name,
 };
 use rockpool_types::func::Volatility;
 use rockpool_types::{EvalContext, INFORMATION_SCHEMA, PG_CATALOG, Result, RoutineText, Type, Value};
@@ -138,15 +138,16 @@ fn trigger_type(trigger: &Trigger) -> usize {
 }
 
 fn pg_trigger(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let row = |it: &Arc<Trigger>| {
+    let row = |TableTrigger { id, parent, table, definition: it }: TableTrigger<'_>| {
+        let position = |at: &usize| table.column_position(&catalog.table_by_id(it.table)?.columns[*at].name);
         vec![
-            oid(it.id),
-            oid(it.table),
-            oid(0),
+            oid(id),
+            oid(table.id),
+            oid(parent),
             text(&it.name),
             oid(it.function),
             int2(trigger_type(it)),
-            char(match it.mode {
+            char(match catalog.trigger_mode(it, table.id) {
                 TriggerMode::Origin => 'O',
                 TriggerMode::Disabled => 'D',
                 TriggerMode::Replica => 'R',
@@ -159,14 +160,14 @@ fn pg_trigger(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             boolean(it.constraint.unwrap_or_default() != Deferral::Never),
             boolean(it.constraint == Some(Deferral::Deferred)),
             int2(it.arguments.len()),
-            catalog_vector(Type::Int2, it.columns.iter().map(|at| int2(at + 1)).collect()),
+            catalog_vector(Type::Int2, it.columns.iter().filter_map(position).map(|at| int2(at + 1)).collect()),
             Value::bytes(it.arguments.iter().flat_map(|argument| [argument, "\0"]).collect::<String>()),
             it.condition.as_ref().map_or(Value::Null, StoredExpr::to_pg_node_tree),
             nullable_text(it.old_table.as_ref()),
             nullable_text(it.new_table.as_ref()),
         ]
     };
-    Ok(catalog.routines.triggers().map(row).collect())
+    Ok(catalog.table_triggers().into_iter().map(row).collect())
 }
 
 /// Builds a row of a wide view of the information schema. Each run of values starts at a named column.
@@ -252,9 +253,9 @@ fn triggers_with_tables(catalog: &Catalog) -> impl Iterator<Item = (&Arc<Trigger
 
 fn triggers(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for (it, table) in triggers_with_tables(catalog) {
+    for TableTrigger { table, definition: it, .. } in catalog.table_triggers() {
         for event in it.events.iter().filter(|event| **event != TriggerEvent::Truncate) {
-            let earlier = catalog.routines.triggers_of(table.id).iter().filter(|other| other.name <= it.name);
+            let earlier = catalog.triggers_on(table.id).filter(|other| other.name <= it.name);
             let order = earlier
                 .filter(|other| {
                     (other.timing, other.per_row) == (it.timing, it.per_row) && other.events.contains(event)

@@ -35,11 +35,11 @@ pub fn parse(source: &str, signature: &Signature<'_>) -> Result<Program> {
 }
 
 impl<'a> Parser<'a> {
-    fn program(&mut self) -> Result<(NameConflict, Block)> {
-        let mut conflict = NameConflict::Error;
+    fn program(&mut self) -> Result<(Option<NameConflict>, Block)> {
+        let mut conflict = None;
         while self.take("#") {
             if !["print_strict_params on", "print_strict_params off", "option dump"].iter().any(|it| self.take(it)) {
-                conflict = self.take_one_of(&CONFLICT_OPTIONS).ok_or_else(|| self.unexpected())?;
+                conflict = Some(self.take_one_of(&CONFLICT_OPTIONS).ok_or_else(|| self.unexpected())?);
             }
         }
         let label = self.label()?;

@@ -42,10 +42,11 @@ impl Parser<'_> {
 
     pub(super) fn open(&mut self) -> Result<Open> {
         let cursor = self.variable()?;
+        let is_constant = self.constants.contains(&cursor);
         let Some(BoundCursor { parameters, query, scroll }) = self.cursors.get(&cursor).cloned() else {
             let scroll = self.take("scroll") || !self.take("no scroll");
             self.expect("for")?;
-            return Ok(Open { cursor, arguments: vec![], query: self.query(";")?, scroll });
+            return Ok(Open { cursor, is_constant, arguments: vec![], query: self.query(";")?, scroll });
         };
         let mut given = Vec::new();
         if self.take("(") {
@@ -65,7 +66,7 @@ impl Parser<'_> {
                 self.variables[cursor]
             )));
         }
-        Ok(Open { cursor, arguments, query: Query::Static(query), scroll })
+        Ok(Open { cursor, is_constant, arguments, query: Query::Static(query), scroll })
     }
 
     pub(super) fn fetch(&mut self, returns_row: bool) -> Result<Action> {

@@ -38,6 +38,13 @@ impl Parser<'_> {
             "loop" | "while" | "for" | "foreach" => self.loop_statement(label),
             _ if label.is_some() => Err(self.unexpected()),
             "call" => self.call(),
+            "do" => self.skip_to(&[]).and_then(|tokens| self.sql_of("", tokens)).map(|sql| Action::Call(sql, vec![])),
+            "create" => self.create_statement(),
+            _ if let Some(commits) = self.take_one_of(&[("commit", true), ("rollback", false)]) => {
+                // A routine can't change its transaction's modes, so there is nothing to chain.
+                let _ = self.take("and chain") || self.take("and no chain");
+                Ok(Action::EndTransaction { commits })
+            }
             _ if self.take("if") => self.scoped(None, |parser, _| parser.if_statement()),
             _ if self.take("case") => self.scoped(None, |parser, _| parser.case_statement()),
             _ if self.take("exit") => self.exit(false),
@@ -69,16 +76,35 @@ impl Parser<'_> {
     }
 
     fn subscripts(&mut self) -> Result<Step> {
-        let mut subscripts = Vec::new();
+        let (mut bounds, mut is_slice) = (Vec::new(), false);
         while self.take("[") {
-            let tokens = self.skip_to(&["]", ":"])?;
-            if self.peek() == ":" {
-                return Err(SqlError::unsupported("assignment to a slice of a variable"));
+            let first = (self.peek() != ":").then(|| self.expression(&["]", ":"])).transpose()?;
+            if self.take(":") {
+                is_slice = true;
+                bounds.push([first, (self.peek() != "]").then(|| self.expression(&["]"])).transpose()?]);
+            } else {
+                bounds.push([Some(self.constant("1")), first]);
             }
-            subscripts.push(self.sql_of("SELECT ", tokens)?);
             self.expect("]")?;
         }
-        Ok(Step::Subscripts(subscripts))
+        Ok(match is_slice {
+            true => Step::Slice(bounds),
+            false => Step::Subscripts(bounds.into_iter().filter_map(|[_, index]| index).collect()),
+        })
+    }
+
+    /// Parses a CREATE statement, whose `BEGIN ATOMIC` body may hold semicolons.
+    fn create_statement(&mut self) -> Result<Action> {
+        let head = self.skip_to(&[])?;
+        let body = head.clone().find(|at| self.word_at(*at) == "begin" && self.word_at(at + 1) == "atomic");
+        if let Some(begin) = body {
+            self.at = begin + 2;
+            while !self.take("end") {
+                self.skip_to(&[])?;
+                self.expect(";")?;
+            }
+        }
+        Ok(Action::Run(Query::Static(self.sql_of("", head.start..self.at)?), None))
     }
 
     fn destination(&mut self) -> Result<Option<Destination>> {

@@ -237,7 +237,7 @@ fn shown_value(step: Step) -> String {
 fn rejects_unsupported_setting_values() {
     let mut session = session();
     for sql in [
-        "SET session_replication_role = replica",
+        "SET session_replication_role = standby",
         "SET intervalstyle = german",
         "SET timezone = 'Nowhere'",
         "SET array_nulls = off",

@@ -108,6 +108,8 @@ pub struct SqlSession {
     /// The setting values last reported to the client.
     reported: Vec<ReportedSetting>,
     reported_version: u64,
+    /// One entry for each notice in `outputs`.
+    raised: VecDeque<Option<Arc<rockpool_sql::RaisedNotice>>>,
 }
 
 impl SqlSession {
@@ -138,6 +140,7 @@ impl SqlSession {
             rng: ChaCha12Rng::from_seed(seed),
             reported: Vec::new(),
             reported_version: u64::MAX,
+            raised: VecDeque::new(),
         };
         session.send_ready_for_query();
         session
@@ -146,6 +149,7 @@ impl SqlSession {
     /// Handles an input. All outputs must have been drained first.
     pub fn handle_input(&mut self, now: Now, input: Input) {
         self.now = now;
+        self.raised.clear();
         let handled = match (std::mem::take(&mut self.wait_state), input) {
             (WaitState::Client, Input::Client(message)) => self.handle_client_message(message),
             (WaitState::CopyData, Input::Client(message)) => self.handle_copy_message(message),
@@ -324,7 +328,9 @@ impl SqlSession {
     }
 
     fn send_notices(&mut self) {
-        for notice in self.block.take_notices() {
+        let mut raised = std::mem::take(&mut self.block.raised);
+        for (at, notice) in self.block.take_notices().into_iter().enumerate() {
+            self.raised.push_back(raised.remove(&at));
             self.reply(Reply::Notice(notice));
         }
     }
@@ -371,6 +377,9 @@ impl SqlSession {
             rows: *rows,
             tentative: *tentative,
         };
+        if let Some(statement) = self.work.as_ref()?.call.resumed.as_ref().and_then(|call| call.substitute()) {
+            return Some(CurrentStatement { statement, ..run });
+        }
         if let Some(statement) = invocation.as_ref().and_then(|invocation| invocation.arguments_query.as_ref()) {
             let rows = RowDestination::Cursor { bytes_max: PG_PORTAL_BYTES_MAX };
             return Some(CurrentStatement { statement, describe: false, rows, ..run });

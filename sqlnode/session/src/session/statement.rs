@@ -9,6 +9,7 @@ use rockpool_sql::{
 };
 
 use super::prepare_execute::Invocation;
+use super::routines::CallProgress;
 use super::transaction::{CommitTrigger, CompletedStatement, PendingAction};
 use super::{MessageKind, SqlSession, WaitState, unknown_statement_error};
 use crate::block::{Step, TransactionStatus};
@@ -36,6 +37,7 @@ pub(super) struct StatementState {
     /// True once the statement was attempted on a possibly stale snapshot. Only the first attempt may use one.
     pub(super) tried: bool,
     pub(super) attempts: RetryState,
+    pub(super) call: CallProgress,
     /// Set if the driver streams the rows, until a cursor or portal takes the handle.
     pub(super) stream: Option<StreamHandle>,
     /// Set if the statement has taken the place of an EXECUTE.
@@ -114,6 +116,7 @@ impl SqlSession {
             left: false,
             tentative: false,
             tried: false,
+            call: CallProgress::default(),
             attempts,
             stream: None,
             invocation,
@@ -323,6 +326,9 @@ impl SqlSession {
                 if let BufferedRows::Rows(query, _) = &done.kept {
                     // A cursor also retains its query, so account for that memory.
                     done.memory.resize(done.memory.bytes() + query.bytes())?;
+                }
+                if work.call.suspended.as_ref().is_some_and(|call| !call.commits()) {
+                    return self.roll_back_and_resume_call();
                 }
                 if alone {
                     self.commit(CommitTrigger::SingleStatement(done))

@@ -69,6 +69,9 @@ impl SqlSession {
             return;
         }
         self.refresh_time_and_seed();
+        if matches!(then, PendingAction::Run) {
+            self.pass_routine_input();
+        }
         let (wait_state, output) = match then {
             PendingAction::Prepare { name, statement, hints } => {
                 (WaitState::Prepare(name, Arc::clone(&statement)), Output::Prepare { statement, hints })
@@ -173,6 +176,7 @@ impl SqlSession {
         }
         self.block.end_transaction(TransactionOutcome::Committed);
         match ending {
+            _ if self.work.as_ref().is_some_and(|work| work.call.suspended.is_some()) => self.resume_call()?,
             CommitTrigger::Explicit => self.complete_with_tag(CommandTag::Command("COMMIT")),
             CommitTrigger::SingleStatement(done) | CommitTrigger::Query(done) => self.send_statement_completion(done),
             CommitTrigger::TwoPhase(action, _) => self.complete_with_tag(CommandTag::Command(action.tag())),

@@ -100,6 +100,7 @@ pub(crate) fn run(
         }
         _ => run_for_each_object(statement, catalog, store, runtime)?,
     };
+    routines::forget_modes_of_former_partitions(catalog, store)?;
     access::follow_schema_change(catalog, store, runtime.session).map(|()| tag)
 }
 

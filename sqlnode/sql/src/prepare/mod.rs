@@ -17,7 +17,9 @@ use cache::PlanKey;
 use execution::{DiscardedRows, run_prepared};
 pub use execution::{Outcome, check_deferred, execute, execute_with, execute_without_backfill};
 pub(crate) use nested::with_read_only_routines;
-pub use nested::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
+pub use nested::{
+    RoutineCursor, RoutineEffects, RoutineInput, SuspendedCall, run_deferred_triggers, take_routine_effects,
+};
 use planning::prepare_with_catalog;
 pub use planning::{prepare, replan_if_stale};
 use prepared::Action;

@@ -12,7 +12,7 @@ use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::executor::Executor;
-use super::plpgsql::Frame;
+use super::plpgsql::{Callee, Frame, SavedFrame};
 use super::sql_body::{run_sql_body, split_statements};
 
 const TRIGGER_VARIABLES: [&str; 12] = [
@@ -95,13 +95,35 @@ pub(crate) fn call_function(
     Frame::new(program, Some(routine), result, executor).run(variables)
 }
 
+/// Continues a call after the end of its transaction. Returns its output parameters.
+pub(crate) fn resume_call(
+    saved: &SavedFrame,
+    catalog: &Catalog,
+    executor: &dyn Executor,
+) -> Result<Vec<(Type, Value)>> {
+    let returned = match &saved.callee {
+        Callee::InlineBlock(code) => with_inline_frame(code, executor, |frame| frame.resume(saved))?,
+        Callee::Procedure(routine) => match compile(routine, catalog)? {
+            CompiledBody::Plpgsql(program) => {
+                Frame::new(program, Some(routine), saved.result.clone(), executor).resume(saved)?
+            }
+            CompiledBody::Sql(_) => return Err(SqlError::internal("a SQL procedure was suspended")),
+        },
+    };
+    Ok(if let [Value::Record(outputs)] = &returned[..] { outputs.iter().cloned().collect() } else { vec![] })
+}
+
 pub(crate) fn run_inline_block(code: &str, executor: &dyn Executor) -> Result<Vec<Value>> {
+    with_inline_frame(code, executor, |frame| frame.run(std::iter::empty()))
+}
+
+fn with_inline_frame<T>(code: &str, executor: &dyn Executor, run: impl FnOnce(Frame<'_>) -> Result<T>) -> Result<T> {
     let signature =
         Signature { name: "inline_code_block", parameters: &[], implicit: &[], returns: Returns::Implicitly };
     let mut memory = super::executor::CallMemory::new(executor);
     memory.charge(code.len() * super::plpgsql::MEMORY_PER_SOURCE_BYTE)?;
     let program = rockpool_plpgsql::parse(code, &signature)?;
-    Frame::new(&program, None, Shape::of(&Type::Void), executor).run(std::iter::empty())
+    run(Frame::new(&program, None, Shape::of(&Type::Void), executor))
 }
 
 /// Runs a trigger's function. Returns the table row that it returned, unless that has no meaning.

@@ -1,5 +1,6 @@
 //! What a routine's body needs from the statement that called it.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use rockpool_binder::Shape;
@@ -10,6 +11,8 @@ use rockpool_plan::env::{Context, Runtime};
 use rockpool_plpgsql::{NameConflict, Sql, TypeName};
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, Type, Value};
+
+use super::plpgsql::{Callee, SavedFrame};
 
 /// A statement of a routine, with the types and values of its names, followed by those of any transition tables.
 pub(crate) struct Request {
@@ -31,11 +34,32 @@ pub(crate) struct Completed {
     pub(crate) procedure: Option<Arc<Routine>>,
 }
 
+impl Completed {
+    pub(crate) fn command(tag: &'static str) -> Self {
+        Completed { tag: CommandTag::Command(tag), columns: None, procedure: None }
+    }
+}
+
 /// Receives a row with the result's columns. Returns false to stop the query.
 pub(crate) type RowVisitor<'v> = dyn FnMut(&RecordFields, Row) -> Result<bool> + 'v;
 
 pub(crate) trait Executor {
     fn run(&self, request: &Request, visit: &mut RowVisitor<'_>) -> Result<Completed>;
+
+    /// Runs a CALL or DO, which may be [suspended](Self::suspended) if this call may be too.
+    fn call(&self, request: &Request, may_suspend: bool, visit: &mut RowVisitor<'_>) -> Result<Completed>;
+
+    /// Continues a suspended call. Returns its output parameters.
+    fn resume(&self, saved: &SavedFrame) -> Result<Vec<(Type, Value)>>;
+
+    /// Returns the running code, if it may end the transaction.
+    fn suspendable(&self) -> Option<&Callee>;
+
+    /// Returns the place in which a call that ends the transaction leaves its frame for the caller.
+    fn suspended(&self) -> &Cell<Option<SavedFrame>>;
+
+    /// Returns the present value of a setting in lower case, or an empty string.
+    fn setting(&self, name: &str) -> Result<String>;
 
     /// Calls `body` in a subtransaction. An error that a handler may catch undoes it, and is returned as a value.
     fn attempt(&self, body: &mut dyn FnMut() -> Result<()>) -> Result<Option<SqlError>>;

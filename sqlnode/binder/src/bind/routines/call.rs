@@ -9,7 +9,7 @@ use rockpool_types::func::{
     FunctionKind, RecordFields, ResolvedFunction, UserRoutine, Volatility, function_exists, function_kind,
     resolve_function,
 };
-use rockpool_types::{CastContext, PG_CATALOG, Result, SqlError, SqlState, Type, Value};
+use rockpool_types::{CastContext, PG_CATALOG, Privileges, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
 use super::overload::{Candidate, Notation, best_candidates, resolve_routine, undetermined_error};
@@ -140,6 +140,9 @@ impl Binder<'_> {
         let (routine, args) = (&candidate.routine, self.arrange_arguments(candidate, args, &types, pos)?);
         let function = resolve_routine(routine, &args.iter().map(Expr::ty).collect::<Vec<_>>(), columns, self.catalog)?;
         self.require_schema_usage(&routine.schema);
+        if !self.views.is_defining() {
+            self.require_privilege(routine.id, Privileges::EXECUTE);
+        }
         self.add_view_source(ViewSource::of_routine(&call.written, routine.id), None);
         self.note_routine(routine.id);
         self.routines

@@ -65,16 +65,18 @@ impl Binder<'_> {
 pub fn bind_variable_type(name: &TypeName, runtime: &Runtime<'_>) -> Result<Type> {
     let source = Source::new("");
     let mut binder = Binder::new(runtime.catalog, runtime.session, runtime, &source, &[]);
+    let parts_of =
+        |text: &str| Vec::from_iter(rockpool_types::name_parts(text).into_iter().flatten().map(|(part, _)| part));
     match name {
         TypeName::Like(_) => Ok(Type::Unknown),
         TypeName::Row(text) => {
-            let parts: Vec<String> =
-                rockpool_types::name_parts(text).into_iter().flatten().map(|(part, _)| part).collect();
+            let parts = parts_of(text);
             let found = runtime.catalog.resolve_type(&parts, &binder.search_path()).filter(|ty| ty.fields().is_some());
             found
                 .or(binder.find_system_table(&parts).map(|_| Type::Record))
                 .ok_or_else(|| binder.undefined_relation_error(&parts, None))
         }
+        TypeName::Written(text) if binder.find_system_table(&parts_of(text)).is_some() => Ok(Type::Record),
         TypeName::Written(text) => {
             let ty = binder.bind_routine_type(&parse_type_name(text)?)?;
             let concrete = ty.concrete().filter(|concrete| *concrete != Type::Void && !ty.is_trigger());

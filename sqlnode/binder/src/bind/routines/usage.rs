@@ -79,6 +79,14 @@ impl Binder<'_> {
         if catalog.routines.is_empty() && self.routines.variables.is_none() {
             return usage;
         }
+        let touched = &self.touched;
+        let named = |change| {
+            touched
+                .iter()
+                .filter(move |it| it.change == change)
+                .filter_map(|it| Some(catalog.relation(&it.schema, &it.name)?.id()))
+        };
+        let read = named(false).flat_map(|id| catalog.partition_tree(id).into_iter().map(|table| table.id));
         match (statement.kind(), statement.tree()) {
             (_, SyntaxTree::Sql(ast::Statement::Truncate(truncate))) => {
                 let named = truncate
@@ -87,16 +95,17 @@ impl Binder<'_> {
                     .filter_map(|it| Some(self.find_relation(&name_parts(&it.name).ok()?).ok()??.id()));
                 usage.truncated = reached_tables(catalog, named.collect());
             }
-            (StatementKind::Ddl, _) => (usage.may_write, usage.variables) = (false, self.routines.variables.take()),
+            (StatementKind::Ddl, tree) => {
+                // A refresh as the view's owner must not queue deferred triggers, which would run as the session's role.
+                let as_owner = matches!(tree, SyntaxTree::Refresh(_))
+                    && self.session.roles().is_some_and(|roles| roles.role != self.session.user);
+                usage.may_write &= !as_owner;
+                usage.variables = self.routines.variables.take();
+                usage.tables.extend(read.filter(|_| usage.may_write));
+            }
             (StatementKind::SetConstraints { deferred, .. }, _) => usage.may_write = !deferred,
             (StatementKind::Lock | StatementKind::Upkeep(_), _) => {}
             _ => {
-                let named = |change| {
-                    self.touched
-                        .iter()
-                        .filter(move |it| it.change == change)
-                        .filter_map(|it| Some(catalog.relation(&it.schema, &it.name)?.id()))
-                };
                 let changed = reached_tables(catalog, named(true).collect());
                 usage.may_write |= changed
                     .iter()
@@ -108,10 +117,7 @@ impl Binder<'_> {
                     .flat_map(|table| table.stored_expressions());
                 usage.calls_routine |=
                     stored.flat_map(|it| it.referenced_relations()).any(|id| catalog.routines.by_id(*id).is_some());
-                usage.tables = named(false)
-                    .flat_map(|id| catalog.partition_tree(id).into_iter().map(|table| table.id))
-                    .chain(changed)
-                    .collect();
+                usage.tables = read.chain(changed).collect();
             }
         }
         usage

@@ -182,6 +182,10 @@ pub(super) fn encode_trigger(trigger: &Trigger) -> Vec<u8> {
     w.write_optional(trigger.condition.as_ref(), write_expression);
     write_list(&mut w, &trigger.arguments, |w, text| w.write_text(text));
     write_choice(&mut w, &TRIGGER_MODES, &trigger.mode);
+    write_list(&mut w, &trigger.partition_modes, |w, (table, mode)| {
+        w.write_u32(*table);
+        write_choice(w, &TRIGGER_MODES, mode);
+    });
     for name in [&trigger.old_table, &trigger.new_table] {
         w.write_optional(name.as_ref(), |w, name| w.write_text(name));
     }
@@ -203,6 +207,7 @@ pub(super) fn read_trigger(r: &mut Reader<'_>) -> Result<Trigger> {
         condition: r.read_optional(read_expression)?,
         arguments: r.read_list(Reader::read_text)?,
         mode: *read_choice(r, &TRIGGER_MODES)?,
+        partition_modes: r.read_list(|r| Ok((r.read_u32()?, *read_choice(r, &TRIGGER_MODES)?)))?,
         old_table: r.read_optional(Reader::read_text)?,
         new_table: r.read_optional(Reader::read_text)?,
         constraint: *read_choice(r, &CONSTRAINTS)?,

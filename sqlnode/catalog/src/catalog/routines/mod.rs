@@ -1,12 +1,14 @@
 //! Functions, procedures, aggregates and triggers in the catalog.
 
 mod codec;
+mod inherited;
 mod lookup;
 mod routine;
 mod storage;
 mod trigger;
 mod types;
 
+pub use inherited::TableTrigger;
 pub use lookup::{INLINE_BLOCK_OID, Routines};
 pub use routine::{
     Aggregate, CompiledBody, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions,

@@ -39,6 +39,12 @@ pub struct RoutineOptions {
     pub rows: f32,
 }
 
+impl RoutineOptions {
+    pub fn changes_session(&self) -> bool {
+        self.security_definer || !self.settings.is_empty()
+    }
+}
+
 impl Default for RoutineOptions {
     fn default() -> Self {
         RoutineOptions {

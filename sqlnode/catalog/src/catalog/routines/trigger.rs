@@ -20,6 +20,8 @@ pub struct Trigger {
     pub condition: Option<StoredExpr>,
     pub arguments: Vec<String>,
     pub mode: TriggerMode,
+    /// The partitions whose mode differs from that of their parent.
+    pub partition_modes: Vec<(u32, TriggerMode)>,
     pub old_table: Option<String>,
     pub new_table: Option<String>,
     /// Set for a constraint trigger.

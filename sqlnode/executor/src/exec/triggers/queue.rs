@@ -81,14 +81,18 @@ fn fire(call: &TriggerCall<'_>, runtime: &Runtime<'_>) -> Result<Option<Row>> {
     runtime.host().ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?.fire(call)
 }
 
-fn is_enabled(trigger: &Trigger) -> bool {
-    matches!(trigger.mode, TriggerMode::Origin | TriggerMode::Always)
+fn is_enabled(trigger: &Trigger, table: &Table, runtime: &Runtime<'_>) -> bool {
+    match runtime.catalog.trigger_mode(trigger, table.id) {
+        TriggerMode::Origin => !runtime.session.acts_as_replica(),
+        TriggerMode::Replica => runtime.session.acts_as_replica(),
+        mode => mode == TriggerMode::Always,
+    }
 }
 
 /// Returns the enabled row triggers of a table, in firing order.
 fn row_triggers<'a>(table: &Table, runtime: &Runtime<'a>) -> Vec<&'a Trigger> {
-    let all = runtime.catalog.partitions.lineage(table.id).flat_map(|id| runtime.catalog.routines.triggers_of(id));
-    let mut found: Vec<&Trigger> = all.map(AsRef::as_ref).filter(|it| it.per_row && is_enabled(it)).collect();
+    let all = runtime.catalog.triggers_on(table.id);
+    let mut found: Vec<&Trigger> = all.filter(|it| it.per_row && is_enabled(it, table, runtime)).collect();
     found.sort_by_key(|trigger| &trigger.name);
     found
 }
@@ -124,6 +128,12 @@ impl<'a> RowChange<'a> {
             Some(row) => find_leaf((self.table, row), ctx).map(AsRef::as_ref),
             None => Ok(self.table),
         }
+    }
+
+    /// Returns true for an update that moves its row to another partition.
+    pub(super) fn moves_row(&self, ctx: &Context<'a>) -> Result<bool> {
+        Ok(self.event() == TriggerEvent::Update
+            && self.holder_of(self.old, ctx)?.id != self.holder_of(self.new.as_deref(), ctx)?.id)
     }
 
     fn assigns_to(&self, table: &Table, column: usize) -> bool {
@@ -193,7 +203,7 @@ impl TriggerQueue {
             .routines
             .triggers_of(table.id)
             .iter()
-            .filter(|it| !it.per_row && it.timing == timing && is_enabled(it))
+            .filter(|it| !it.per_row && it.timing == timing && is_enabled(it, table, ctx.runtime))
         {
             let step = ctx.runtime.host().and_then(|host| host.copy_step());
             if step.is_none_or(|step| step == copy_step_of(trigger)) && self.applies(trigger, event, &change, ctx)? {
@@ -212,11 +222,17 @@ impl TriggerQueue {
         ctx: &Context<'_>,
     ) -> Result<()> {
         let triggers = ctx.runtime.catalog.routines.triggers_of(table.id);
-        if triggers.is_empty() || self.statements.iter().any(|it| (it.table, it.event) == (table.id, event)) {
+        if let Some(begun) = self.statements.iter_mut().find(|it| (it.table, it.event) == (table.id, event)) {
+            begun.columns.retain(|column| !columns.contains(column));
+            begun.columns.extend(columns);
             return Ok(());
         }
-        let keeps_rows =
-            triggers.iter().any(|it| it.has_transition_table() && it.events.contains(&event) && is_enabled(it));
+        if triggers.is_empty() {
+            return Ok(());
+        }
+        let keeps_rows = triggers
+            .iter()
+            .any(|it| it.has_transition_table() && it.events.contains(&event) && is_enabled(it, table, ctx.runtime));
         let transition = keeps_rows.then(|| (ctx.runtime.catalog.trigger_row_type(table), Default::default()));
         let statement = StatementEvent { table: table.id, event, columns: columns.to_vec(), transition };
         self.fire_statement(&statement, TriggerTiming::Before, None, ctx)?;
@@ -243,13 +259,8 @@ impl TriggerQueue {
                     Some(if table.id == change.table.id { row } else { convert_row((table, &row), change.table) });
             }
         }
-        let target = change.holder_of(change.new.as_deref().or(change.old), ctx)?;
-        let is_unaffected =
-            |it: &&Trigger| event == TriggerEvent::Update && it.timing == TriggerTiming::Before && it.events == [event];
-        if target.id != table.id
-            && ![table, target].iter().all(|it| row_triggers(it, ctx.runtime).iter().all(is_unaffected))
-        {
-            return Err(SqlError::unsupported("moving a row between partitions that have row triggers"));
+        if event == TriggerEvent::Insert && change.holder_of(change.new.as_deref(), ctx)?.id != table.id {
+            return Err(SqlError::unsupported("moving a row to another partition in a BEFORE INSERT trigger"));
         }
         Ok(true)
     }
@@ -259,7 +270,7 @@ impl TriggerQueue {
         if !ctx.runtime.routines_may_write() {
             return Ok(());
         }
-        let (table, event) = (change.holder_of(change.old.or(change.new.as_deref()), ctx)?, change.event());
+        let event = change.event();
         let statement = self.statements.iter_mut().find(|it| (it.table, it.event) == (change.table.id, event));
         if let Some((ty, tables)) = statement.and_then(|it| it.transition.as_mut()) {
             for (rows, row) in tables.iter_mut().zip([change.old, change.new.as_deref()]) {
@@ -268,6 +279,15 @@ impl TriggerQueue {
                 rows.extend(value);
             }
         }
+        if !change.moves_row(ctx)? {
+            return self.queue_after_row(change, ctx);
+        }
+        self.queue_after_row(&RowChange { new: None, ..*change }, ctx)?;
+        self.queue_after_row(&RowChange { old: None, new: change.new.clone(), ..*change }, ctx)
+    }
+
+    fn queue_after_row(&mut self, change: &RowChange<'_>, ctx: &Context<'_>) -> Result<()> {
+        let (table, event) = (change.holder_of(change.old.or(change.new.as_deref()), ctx)?, change.event());
         for trigger in row_triggers(table, ctx.runtime).into_iter().filter(|it| it.timing == TriggerTiming::After) {
             if self.applies(trigger, event, change, ctx)? {
                 let mut rows = change.rows_for(table).into_iter().flatten().map(Cow::into_owned);

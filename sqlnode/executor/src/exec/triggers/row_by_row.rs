@@ -63,8 +63,10 @@ fn events_of(change: &Change) -> (Vec<TriggerEvent>, Vec<usize>) {
     (events.collect(), parts.iter().flat_map(|(_, assignments)| *assignments).map(|it| it.column).collect())
 }
 
+/// Takes over the triggers of the statement's `previous` part, so that statement triggers fire once for all parts.
 pub(in crate::exec) fn apply_row_by_row<'a>(
     change: &'a Change,
+    previous: Option<&mut ForeignChecks<'_>>,
     latest: &mut dyn Store,
     ctx: &Context<'_>,
 ) -> Result<Applied<'a>> {
@@ -76,6 +78,7 @@ pub(in crate::exec) fn apply_row_by_row<'a>(
         Change::Merge(it) => (&it.referrers, &[][..], None),
     };
     let (mut foreign, returned, mut count) = (ForeignChecks::new(referrers), ReturningRows::new(returning), 0);
+    foreign.triggers = previous.map(|previous| std::mem::take(&mut previous.triggers)).unwrap_or_default();
     events.into_iter().try_for_each(|event| foreign.triggers.begin(table, event, &columns, ctx))?;
     let mut writer = RowWriter {
         table,
@@ -132,7 +135,8 @@ impl RowWriter<'_, '_> {
     fn prepare(&mut self, checks: &RowChecks, old: Option<&[Value]>, mut new: Row) -> Result<Option<Row>> {
         checks.generated.iter().for_each(|generated| new[generated.column] = Value::Null);
         let (mut change, ctx) = (RowChange { table: self.table, columns: self.columns, old, new: Some(new) }, self.ctx);
-        let (true, Some(mut new)) = (self.foreign.triggers.before_row(&mut change, ctx)?, change.new) else {
+        let proceeds = self.foreign.triggers.before_row(&mut change, ctx)? && self.before_move(&mut change)?;
+        let (true, Some(mut new)) = (proceeds, change.new) else {
             return Ok(None);
         };
         compute_generated(checks, &mut new, ctx)?;
@@ -144,6 +148,21 @@ impl RowWriter<'_, '_> {
             ctx,
         )?;
         check_row_constraints(self.table, checks, &new, &Context::new(self.latest, ctx.runtime)).map(|()| Some(new))
+    }
+
+    /// Fires the BEFORE DELETE and INSERT triggers of a row that moves between partitions. Returns false if one skips it.
+    fn before_move(&mut self, change: &mut RowChange<'_>) -> Result<bool> {
+        let (Some(old), true) = (change.old, change.moves_row(self.ctx)?) else { return Ok(true) };
+        if !self.before_delete(old)? {
+            return Ok(false);
+        }
+        let mut insert = RowChange { old: None, new: change.new.take(), ..*change };
+        if !self.foreign.triggers.before_row(&mut insert, self.ctx)? {
+            // As in PostgreSQL, the row still leaves its old partition.
+            return self.remove(old).map(|()| false);
+        }
+        change.new = insert.new;
+        Ok(true)
     }
 
     /// Queues the AFTER triggers of a change, and gives back its new row.
@@ -227,18 +246,20 @@ impl RowWriter<'_, '_> {
         self.complete(Some(old), Some(new)).map(Some)
     }
 
+    fn before_delete(&mut self, old: &[Value]) -> Result<bool> {
+        let mut change = RowChange { table: self.table, columns: &[], old: Some(old), new: None };
+        self.foreign.triggers.before_row(&mut change, self.ctx)
+    }
+
     fn delete(&mut self, old: &[Value]) -> Result<bool> {
-        if !self
-            .foreign
-            .triggers
-            .before_row(&mut RowChange { table: self.table, columns: &[], old: Some(old), new: None }, self.ctx)?
-        {
-            return Ok(false);
-        }
+        if self.before_delete(old)? { self.remove(old).map(|()| true) } else { Ok(false) }
+    }
+
+    fn remove(&mut self, old: &[Value]) -> Result<()> {
         if !self.table.is_plain_view() {
             write_deletions(self.table, self.ready(old, None)?, &mut self.foreign, self.latest, self.ctx.runtime)?;
         }
-        self.complete(Some(old), None).map(|_| true)
+        self.complete(Some(old), None).map(drop)
     }
 
     fn merge(&mut self, merge: &Merge, row: &Row) -> Result<bool> {

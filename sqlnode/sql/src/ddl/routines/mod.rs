@@ -8,3 +8,4 @@ mod dependents;
 mod trigger;
 
 pub(super) use dependents::find_routine_dependent;
+pub(super) use trigger::forget_modes_of_former_partitions;

@@ -2,11 +2,12 @@
 
 use rockpool_catalog::access::{Securable, denied_error};
 use rockpool_catalog::{
-    Relation, StoredExpr, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming, require_no_job,
+    Catalog, CatalogWriter, Relation, StoredExpr, Table, Trigger, TriggerEvent, TriggerMode, TriggerTiming,
+    require_no_job,
 };
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_parser::{CreateTrigger, RoutineName, TriggerAction, TriggerStatement};
-use rockpool_types::{Privileges, Result, SqlError, SqlState};
+use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, AlterTableOperation as Op};
 
 use super::create::reject_internal_schema;
@@ -93,33 +94,45 @@ impl<'a> Ddl<'a> {
             (_, Err(error)) => {
                 self.skip_if(tolerant && error.state == SqlState::UNDEFINED_OBJECT, error).map(|()| "DROP TRIGGER")
             }
+            (action, Ok(trigger)) if trigger.table != table.id => {
+                let state = match action {
+                    TriggerAction::Drop { .. } => SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                    _ => SqlState::FEATURE_NOT_SUPPORTED,
+                };
+                Err(SqlError::new(state, format!("trigger {} on table {} is inherited", trigger.name, table.name))
+                    .with_hint("Name the partitioned table instead."))
+            }
             (TriggerAction::Drop { .. }, Ok(trigger)) => self.writer.drop_trigger(trigger).map(|()| "DROP TRIGGER"),
             (TriggerAction::Comment(text), Ok(trigger)) => {
                 self.writer.put_comment(trigger.id, 0, text.as_deref()).map(|()| "COMMENT")
             }
             (TriggerAction::Rename(name), Ok(trigger)) => self
                 .writer
-                .put_trigger(&Trigger { name: self.free_trigger_name(table, name)?, ..trigger.clone() })
+                .put_trigger(&Trigger {
+                    name: self.free_trigger_name(table, name, trigger.per_row)?,
+                    ..trigger.clone()
+                })
                 .map(|()| "ALTER TRIGGER"),
         }
     }
 
     fn require_trigger(&self, table: &Table, name: &ast::Ident) -> Result<&'a Trigger> {
         let name = case_fold_ident(name);
-        let found = self.catalog.routines.triggers_of(table.id).iter().find(|trigger| trigger.name == name);
+        let found = self.catalog.triggers_on(table.id).find(|trigger| trigger.name == name);
         let missing = || {
             SqlError::new(
                 SqlState::UNDEFINED_OBJECT,
                 format!("trigger \"{name}\" for table \"{}\" does not exist", table.name),
             )
         };
-        found.map(AsRef::as_ref).ok_or_else(missing)
+        found.ok_or_else(missing)
     }
 
-    fn free_trigger_name(&self, table: &Table, name: &ast::Ident) -> Result<String> {
-        let (name, partitions) = (validate_new_identifier(name)?, &self.catalog.partitions);
-        let mut related = partitions.lineage(table.id).flat_map(|id| self.catalog.routines.triggers_of(id));
-        match related.any(|it| it.name == name && (it.per_row || it.table == table.id)) {
+    fn free_trigger_name(&self, table: &Table, name: &ast::Ident, per_row: bool) -> Result<String> {
+        let (name, catalog) = (validate_new_identifier(name)?, self.catalog);
+        let below =
+            catalog.partition_tree(table.id).into_iter().filter(|it| per_row && is_under(catalog, it.id, table.id));
+        match below.map(|it| it.id).chain([table.id]).flat_map(|id| catalog.triggers_on(id)).any(|it| it.name == name) {
             true => Err(SqlError::new(
                 SqlState::DUPLICATE_OBJECT,
                 format!("trigger \"{name}\" for relation \"{}\" already exists", table.name),
@@ -139,8 +152,10 @@ impl<'a> Ddl<'a> {
             _ if create.or_replace && trigger.constraint.is_some() => {
                 return Err(SqlError::unsupported("CREATE OR REPLACE CONSTRAINT TRIGGER"));
             }
-            Ok(old) if create.or_replace && old.constraint.is_none() => (old.id, old.name.clone()),
-            _ => (self.writer.allocate_oid(), self.free_trigger_name(table, name)?),
+            Ok(old) if create.or_replace && old.constraint.is_none() && old.table == table.id => {
+                (old.id, old.name.clone())
+            }
+            _ => (self.writer.allocate_oid(), self.free_trigger_name(table, name, trigger.per_row)?),
         };
         for column in create.columns.iter().map(case_fold_ident) {
             let at = table.column_or_error(&column)?;
@@ -187,23 +202,41 @@ impl<'a> Ddl<'a> {
             Op::EnableAlwaysTrigger { name } => (name, TriggerMode::Always),
             _ => return Ok(false),
         };
-        let (routines, means_all) = (
-            &self.catalog.routines,
-            name.quote_style.is_none() && matches!(&case_fold_ident(name)[..], "all" | "user"),
-        );
-        let mut inherited = self.catalog.partitions.lineage(table.id).skip(1).flat_map(|id| routines.triggers_of(id));
-        if inherited.any(|it| it.per_row && it.mode != mode && (means_all || it.name == case_fold_ident(name))) {
-            return Err(SqlError::unsupported("enabling or disabling a partitioned table's trigger for one partition"));
-        }
-        let triggers = if means_all {
-            routines.triggers_of(table.id).iter().map(AsRef::as_ref).collect()
-        } else {
-            vec![self.require_trigger(table, name)?]
+        let triggers = match name.quote_style.is_none() && matches!(&case_fold_ident(name)[..], "all" | "user") {
+            true => self.catalog.triggers_on(table.id).collect(),
+            false => vec![self.require_trigger(table, name)?],
         };
         self.forbid_job();
-        triggers
-            .into_iter()
-            .try_for_each(|trigger| self.writer.put_trigger(&Trigger { mode, ..trigger.clone() }))
-            .map(|()| true)
+        for mut trigger in triggers.into_iter().cloned() {
+            trigger.partition_modes.retain(|(id, _)| !is_under(self.catalog, *id, table.id));
+            match self.catalog.partitions.parent(table.id).filter(|_| trigger.table != table.id) {
+                Some(parent) if self.catalog.trigger_mode(&trigger, parent) == mode => {}
+                Some(_) => trigger.partition_modes.push((table.id, mode)),
+                None => trigger.mode = mode,
+            }
+            self.writer.put_trigger(&trigger)?;
+        }
+        Ok(true)
     }
+}
+
+fn is_under(catalog: &Catalog, table: u32, ancestor: u32) -> bool {
+    catalog.partitions.lineage(table).any(|id| id == ancestor)
+}
+
+/// Forgets the trigger modes of the partitions that a schema change has dropped or detached.
+pub(in crate::ddl) fn forget_modes_of_former_partitions(before: &Catalog, store: &mut dyn Store) -> Result<()> {
+    if before.routines.triggers().all(|trigger| trigger.partition_modes.is_empty()) {
+        return Ok(());
+    }
+    let after = Catalog::read(store)?;
+    let mut writer = CatalogWriter::new(store, &after);
+    for old in after.routines.triggers() {
+        let mut trigger = Trigger::clone(old);
+        trigger.partition_modes.retain(|(id, _)| is_under(&after, *id, old.table));
+        if trigger.partition_modes != old.partition_modes {
+            writer.put_trigger(&trigger)?;
+        }
+    }
+    Ok(())
 }

@@ -6,28 +6,13 @@ use rockpool_catalog::Catalog;
 use rockpool_catalog::session::{CommandTag, RowSink, SessionInfo, lock_session_state};
 use rockpool_executor as exec;
 use rockpool_plan::env::Runtime;
-use rockpool_types::{Result, Store};
+use rockpool_types::{Result, SqlError, Store};
 
-use super::cursors::RoutineCursor;
+use super::exchange::{RoutineEffects, RoutineInput, SuspendedCall};
 use super::host::Host;
 use super::shared_store::SharedStore;
 use super::state::{CallState, with_stack_for_calls};
 use crate::prepare::{Action, Caches, DiscardedRows, Prepared};
-
-/// What the routines of a statement leave for its session.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct RoutineEffects {
-    pub cursors: Vec<RoutineCursor>,
-    /// The normalized texts of their schema changes, for the audit log.
-    pub schema_changes: Vec<String>,
-}
-
-/// Removes and returns the effects of the session's last statement. Call this after every statement.
-pub fn take_routine_effects(session: &SessionInfo) -> RoutineEffects {
-    let effects = lock_session_state(&session.state).routines.effects.take();
-    effects.and_then(|effects| Arc::into_inner(effects.downcast().ok()?)).unwrap_or_default()
-}
 
 /// Runs a client's statement so that it can call routines.
 pub(in crate::prepare) fn run_with_routines(
@@ -41,11 +26,26 @@ pub(in crate::prepare) fn run_with_routines(
         Caches(prepared.caches.upgrade().unwrap_or_default(), prepared.catalog.statistics.clone()),
     );
     let state = CallState::new(root, &prepared.catalog, caches, true);
+    let (input, may_suspend) = RoutineInput::of(root.session);
+    let lent = input.as_ref().map_or(&[][..], |input| &input.cursors);
+    state.cursors.borrow_mut().add_lent(lent);
     let sink = if prepared.columns.is_some() { sink } else { &mut DiscardedRows };
     let mut run = |shared: Option<&SharedStore<'_>>, store: &mut dyn Store| {
-        let host = Host { state: &state, shared, may_write: usage.may_write, is_untrusted: false, is_nested: false };
+        let host = Host {
+            state: &state,
+            shared,
+            may_write: usage.may_write,
+            is_untrusted: false,
+            is_nested: false,
+            may_suspend,
+        };
         let runtime = Runtime::new(root.catalog, root.session, root.params).with_routines(&host, root, 0);
-        let result = host.run_statement(prepared, store, &runtime, sink);
+        let result = match input.as_ref().and_then(|input| input.resumed.as_ref()) {
+            Some(call) => resume_statement(call, prepared, &host, store, sink),
+            None => host
+                .run_statement(prepared, store, &runtime, sink)
+                .map(|tag| usage.tag.map_or(tag, CommandTag::Command)),
+        };
         if runtime.depends_on_catalog() {
             root.mark_catalog_dependency();
         }
@@ -64,11 +64,33 @@ pub(in crate::prepare) fn run_with_routines(
     } else {
         run(None, store)
     };
-    let effects =
-        RoutineEffects { cursors: state.cursors.take().into_open(), schema_changes: state.schema_changes.take() };
-    let has_effects = result.is_ok() && !(effects.cursors.is_empty() && effects.schema_changes.is_empty());
-    lock_session_state(&root.session.state).routines.effects = if has_effects { Some(Arc::new(effects)) } else { None };
-    result.map(|tag| usage.tag.map_or(tag, CommandTag::Command))
+    let mut effects = RoutineEffects::default();
+    if result.is_ok() {
+        let cursors = state.cursors.take();
+        (effects.positions, effects.cursors) = (cursors.positions_of(lent), cursors.into_opened());
+        effects.schema_changes = state.schema_changes.take();
+        effects.suspended = state.suspended.take().map(SuspendedCall::new).transpose()?;
+    }
+    effects.leave_for(root.session);
+    result
+}
+
+/// Continues a call instead of running the statement's plan, so that its arguments are evaluated only once.
+fn resume_statement(
+    call: &SuspendedCall,
+    prepared: &Prepared,
+    host: &Host<'_, '_>,
+    store: &dyn Store,
+    sink: &mut dyn RowSink,
+) -> Result<CommandTag> {
+    let (types, row): (Vec<_>, Vec<_>) = host.resume(&call.frame, store)?.into_iter().unzip();
+    if !row.is_empty() {
+        if !prepared.columns().unwrap_or_default().iter().map(|column| &column.ty).eq(&types) {
+            return Err(SqlError::unsupported("changing the output parameters of a running procedure"));
+        }
+        let _ = sink.rows(vec![row])?;
+    }
+    Ok(CommandTag::Command(if call.frame.callee.procedure().is_some() { "CALL" } else { "DO" }))
 }
 
 /// Fires a transaction's deferred constraint triggers. Call this before [`check_deferred`](crate::check_deferred), and
@@ -82,7 +104,14 @@ pub fn run_deferred_triggers(store: &mut dyn Store, session: &SessionInfo, cache
     let state = CallState::new(&root, &catalog, caches.clone(), false);
     // The seed is still that of the last statement, whose random numbers must not be repeated.
     state.skip_statement_numbers();
-    let host = Host { state: &state, shared: Some(&shared), may_write: true, is_untrusted: false, is_nested: true };
+    let host = Host {
+        state: &state,
+        shared: Some(&shared),
+        may_write: true,
+        is_untrusted: false,
+        is_nested: true,
+        may_suspend: false,
+    };
     let runtime = Runtime::new(&catalog, session, &[]).with_routines(&host, &root, state.next_statement_number());
     let fired = with_stack_for_calls(|| exec::fire_deferred_triggers(true, &runtime));
     let fired = session.flush_notifications(&mut shared.view(None), fired);
@@ -103,6 +132,13 @@ pub(crate) fn with_read_only_routines<T>(
         return run(&root);
     }
     let state = CallState::new(&root, catalog, caches.clone(), false);
-    let host = Host { state: &state, shared: None, may_write: false, is_untrusted: false, is_nested: false };
+    let host = Host {
+        state: &state,
+        shared: None,
+        may_write: false,
+        is_untrusted: false,
+        is_nested: false,
+        may_suspend: false,
+    };
     with_stack_for_calls(|| run(&Runtime::new(catalog, session, &[]).with_routines(&host, &root, 0)))
 }

@@ -1,5 +1,6 @@
 //! Runs the statements of one routine call.
 
+use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
@@ -7,7 +8,7 @@ use rockpool_binder::bind_variable_type;
 use rockpool_catalog::session::{CommandTag, Row, RowSink, SchemaChangeMode, lock_session_state};
 use rockpool_catalog::{depend_on_whole_catalog, is_table_busy};
 use rockpool_executor as exec;
-use rockpool_parser::{DeclareCursor, FetchDirection, StatementKind, parse_with_budget};
+use rockpool_parser::{DeclareCursor, FetchCursor, FetchDirection, StatementKind, parse_with_budget};
 use rockpool_plan::MainPlan;
 use rockpool_plan::env::{Context, RoutineHost, Runtime};
 use rockpool_plpgsql::TypeName;
@@ -17,12 +18,15 @@ use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
 use super::cursors::RoutineCursor;
 use super::host::Host;
 use super::plans::Step;
+use crate::authorize::refreshing_session;
 use crate::prepare::{Action, Prepared};
-use crate::routines::{Completed, Executor, RAISE_ROUTINE, Request, RowVisitor};
+use crate::routines::{Callee, Completed, Executor, RAISE_ROUTINE, Request, RowVisitor, SavedFrame};
 
 pub(super) struct NestedExecutor<'a, 's> {
     pub(super) host: Host<'a, 's>,
     pub(super) store: &'a dyn Store,
+    pub(super) is_volatile: bool,
+    pub(super) suspendable: Option<Callee>,
 }
 
 struct VisitorSink<F>(F);
@@ -79,7 +83,7 @@ impl NestedExecutor<'_, '_> {
         let only_reads =
             matches!(prepared.action.only_part(), Some(MainPlan::Query(_))) && !prepared.has_locking_clause;
         if !self.host.may_write && !only_reads {
-            let message = "a non-volatile function, and a function that it, a constraint or a schema change calls, can only run queries";
+            let message = "a non-volatile function, and a function that it, a constraint or ALTER TABLE calls, can only run queries";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         if self.root().session.read_only && (matches!(prepared.action, Action::Ddl) || prepared.has_locking_clause) {
@@ -120,6 +124,14 @@ impl NestedExecutor<'_, '_> {
 
     /// A nested schema change is never the only statement of its transaction, so it can't start a job.
     fn run_schema_change(&self, prepared: &Prepared, request: &Request) -> Result<CommandTag> {
+        let (state, caller) = (self.host.state, self.host.state.session()?);
+        let as_owner = refreshing_session(prepared.statement.tree(), &state.catalog(), &caller);
+        if let Some(owner) = as_owner.filter(|owner| owner.user != caller.user) {
+            return state.with_session(Some(&owner.user), &[], || {
+                let step = self.host.planner(self.store)?.plan(request, Some(&prepared.statement))?;
+                self.run_step(step, request, &mut |_, _| Ok(true)).map(|completed| completed.tag)
+            });
+        }
         let (session, text) = (self.root().session, prepared.statement.normalized_text());
         let set_mode = |mode| std::mem::replace(&mut lock_session_state(&session.state).schema_changes.mode, mode);
         let outer = set_mode(SchemaChangeMode::Transactional);
@@ -137,9 +149,17 @@ impl NestedExecutor<'_, '_> {
         let (prepared, columns) = match step {
             Step::Role(statement) => return self.host.change_roles(&statement),
             Step::Run(prepared, columns) => (prepared, columns),
+            Step::Fetch(fetch) => return self.fetch(&fetch, visit),
+            Step::Close(name) => return self.close_cursor(&name).map(|()| Completed::command("CLOSE CURSOR")),
+            Step::Set { .. } if !self.is_volatile => {
+                return Err(SqlError::unsupported("SET in a non-volatile function"));
+            }
             Step::Set { name, value, local } => {
-                self.host.state.change_setting(&name, &value, local)?;
-                return Ok(Completed { tag: CommandTag::Command("SET"), columns: None, procedure: None });
+                return self
+                    .host
+                    .state
+                    .change_setting(&name, value.as_deref(), local, self.store)
+                    .map(|()| Completed::command("SET"));
             }
         };
         // What follows a lock expects to see its previous holder's writes, but keeps the snapshot from before.
@@ -157,6 +177,30 @@ impl NestedExecutor<'_, '_> {
             columns,
             procedure: prepared.routines.procedure.clone(),
         })
+    }
+
+    /// Runs the SQL statement FETCH or MOVE.
+    fn fetch(&self, fetch: &FetchCursor, visit: &mut RowVisitor<'_>) -> Result<Completed> {
+        let (step, wanted) = match fetch.leap {
+            FetchDirection::All { back } => (FetchDirection::Relative(if back { -1 } else { 1 }), u64::MAX),
+            FetchDirection::Rows(count) => (FetchDirection::Relative(count.signum()), count.unsigned_abs().max(1)),
+            single => (single, 1),
+        };
+        let (mut count, mut visits) = (0, !fetch.only_move);
+        loop {
+            let (found, columns, row) = self.move_cursor(&fetch.name, step)?;
+            if let Some(row) = row.filter(|_| visits) {
+                visits = visit(&columns, row)?;
+            }
+            count += found;
+            if found == 0 || count == wanted {
+                return Ok(Completed {
+                    tag: CommandTag::Select(count),
+                    columns: Some(columns).filter(|_| !fetch.only_move),
+                    procedure: None,
+                });
+            }
+        }
     }
 
     /// Runs all statements of a request but the last, and plans that one.
@@ -180,8 +224,29 @@ impl Executor for NestedExecutor<'_, '_> {
         match self.plan_last_step(request)? {
             Some(step) if request.is_loop => self.host.state.nested(|| self.run_step(step, request, visit)),
             Some(step) => self.run_step(step, request, visit),
-            None => Ok(Completed { tag: CommandTag::Command(""), columns: None, procedure: None }),
+            None => Ok(Completed::command("")),
         }
+    }
+
+    fn call(&self, request: &Request, may_suspend: bool, visit: &mut RowVisitor<'_>) -> Result<Completed> {
+        let host = Host { may_suspend: may_suspend && self.suspendable.is_some(), ..self.host };
+        NestedExecutor { host, suspendable: None, ..*self }.run(request, visit)
+    }
+
+    fn resume(&self, saved: &SavedFrame) -> Result<Vec<(Type, Value)>> {
+        self.host.resume(saved, self.store)
+    }
+
+    fn suspendable(&self) -> Option<&Callee> {
+        self.suspendable.as_ref()
+    }
+
+    fn suspended(&self) -> &Cell<Option<SavedFrame>> {
+        &self.host.state.suspended
+    }
+
+    fn setting(&self, name: &str) -> Result<String> {
+        Ok(self.host.state.session()?.settings.get(name).map(|value| value.to_lowercase()).unwrap_or_default())
     }
 
     fn attempt(&self, body: &mut dyn FnMut() -> Result<()>) -> Result<Option<SqlError>> {
@@ -236,7 +301,7 @@ impl Executor for NestedExecutor<'_, '_> {
         };
         let (root, mut rows) = (self.root(), Vec::new());
         let memory = Runtime::new(root.catalog, root.session, &[]);
-        self.run_step(Step::Run(Arc::clone(&query), Some(Arc::clone(&columns))), request, &mut |_, row| {
+        self.run_step(Step::Run(Arc::clone(&query), Some(columns)), request, &mut |_, row| {
             memory.charge_row_memory(&row)?;
             rows.push(row);
             Ok(true)
@@ -248,7 +313,7 @@ impl Executor for NestedExecutor<'_, '_> {
             .state
             .cursors
             .borrow_mut()
-            .add(RoutineCursor { declared, query, rows, position: 0 }, columns, root)
+            .add(RoutineCursor::new(declared, query, Arc::new(rows), 0), root)
             .map(|()| name)
     }
 

@@ -5,18 +5,20 @@ use std::sync::Arc;
 use rockpool_catalog::access::{Authority, Securable};
 use rockpool_catalog::sequences;
 use rockpool_catalog::session::{CommandTag, CopyStep, Row, RowSink, lock_session_state};
-use rockpool_catalog::{INLINE_BLOCK_OID, Routine, Sequence, TriggerTiming, depend_on_routines, write_sequence_epoch};
+use rockpool_catalog::{
+    INLINE_BLOCK_OID, Routine, RoutineKind, Sequence, TriggerTiming, depend_on_routines, write_sequence_epoch,
+};
 use rockpool_executor as exec;
 use rockpool_plan::env::{RoutineHost, Runtime, TriggerCall};
 use rockpool_types::func::{ResolvedFunction, Volatility};
-use rockpool_types::{Privileges, Result, SqlError, SqlState, Store, Value};
+use rockpool_types::{Privileges, Result, SqlError, SqlState, Store, Type, Value};
 
 use super::executor::NestedExecutor;
 use super::plans::Planner;
 use super::shared_store::SharedStore;
 use super::state::CallState;
 use crate::prepare::{Action, Prepared, run_prepared};
-use crate::routines::{call_function, call_trigger, run_inline_block};
+use crate::routines::{Callee, SavedFrame, call_function, call_trigger, resume_call, run_inline_block};
 
 #[derive(Clone, Copy)]
 pub(super) struct Host<'a, 's> {
@@ -26,6 +28,8 @@ pub(super) struct Host<'a, 's> {
     /// True if the routines that this statement calls may write.
     pub(super) may_write: bool,
     pub(super) is_nested: bool,
+    /// True if the code that this statement runs by CALL or DO may end the transaction.
+    pub(super) may_suspend: bool,
     /// True inside a routine that no superuser owns. It never reaches the cluster's own tables, whoever calls it.
     pub(super) is_untrusted: bool,
 }
@@ -64,6 +68,7 @@ impl Host<'_, '_> {
         &self,
         routine: Option<&Routine>,
         is_volatile: bool,
+        suspendable: Option<Callee>,
         caller: &dyn Store,
         body: impl FnOnce(&NestedExecutor<'_, '_>) -> Result<T>,
     ) -> Result<T> {
@@ -71,13 +76,25 @@ impl Host<'_, '_> {
             || routine.is_some_and(|it| {
                 !rockpool_catalog::access::membership::is_superuser(&self.state.catalog().access, &it.owner)
             });
-        let host = Host { may_write: self.may_write && is_volatile, is_untrusted, is_nested: true, ..*self };
+        let host = Host {
+            may_write: self.may_write && is_volatile,
+            is_untrusted,
+            is_nested: true,
+            may_suspend: false,
+            ..*self
+        };
         let latest = self.shared.filter(|_| host.may_write).map(|shared| shared.view(None));
         let store = latest.as_ref().map_or(caller, |view| view as &dyn Store);
-        self.state.nested(|| body(&NestedExecutor { host, store })).map_err(|mut error| {
+        self.state.nested(|| body(&NestedExecutor { host, store, is_volatile, suspendable })).map_err(|mut error| {
             // A position in the routine's text would mislead the client.
             error.position = None;
             error
+        })
+    }
+
+    pub(super) fn resume(&self, saved: &SavedFrame, store: &dyn Store) -> Result<Vec<(Type, Value)>> {
+        self.enter(saved.callee.procedure(), true, Some(saved.callee.clone()), store, |executor| {
+            resume_call(saved, &self.state.catalog(), executor)
         })
     }
 
@@ -92,7 +109,10 @@ impl Host<'_, '_> {
         let (Action::Ddl, Some(shared)) = (&prepared.action, self.shared) else {
             return run_prepared(prepared, store, runtime, sink);
         };
-        // A schema change works from the catalog and the rows that it began with. So only TRUNCATE's triggers may write.
+        // A schema change works from the catalog that it began with.
+        if self.state.in_schema_change.get() {
+            return Err(SqlError::unsupported("a schema change in a function that another schema change calls"));
+        }
         let (host, truncated) = (Host { may_write: true, ..*self }, &prepared.routines.truncated);
         let triggers = Runtime::new(runtime.catalog, runtime.session, &[]).with_routines(
             &host,
@@ -103,7 +123,10 @@ impl Host<'_, '_> {
         if prepared.is_stale(store)? {
             return Err(SqlError::unsupported("a schema change in a BEFORE TRUNCATE trigger"));
         }
-        let tag = run_prepared(prepared, store, runtime, sink)?;
+        self.state.in_schema_change.set(true);
+        let ran = run_prepared(prepared, store, runtime, sink);
+        self.state.in_schema_change.set(false);
+        let tag = ran?;
         if self.is_nested || !truncated.is_empty() {
             let before = self.state.catalog.replace(self.state.caches.get_or_load_catalog(store)?);
             shared.check_tables_unchanged(&before, &self.state.catalog())?;
@@ -123,7 +146,8 @@ impl RoutineHost for Host<'_, '_> {
     fn call(&self, function: &ResolvedFunction, arguments: &[Value], store: &dyn Store) -> Result<Vec<Value>> {
         let routine = match (function.routine().map_or(INLINE_BLOCK_OID, |routine| routine.oid), arguments) {
             (INLINE_BLOCK_OID, [Value::Text(code)]) => {
-                return self.enter(None, true, store, |executor| run_inline_block(code, executor));
+                let callee = self.may_suspend.then(|| Callee::InlineBlock(code[..].into()));
+                return self.enter(None, true, callee, store, |executor| run_inline_block(code, executor));
             }
             (oid, _) => self.find_routine(oid)?,
         };
@@ -134,8 +158,11 @@ impl RoutineHost for Host<'_, '_> {
         // An index's expression never writes, even after its function has been declared volatile.
         let is_volatile =
             routine.options.volatility == Volatility::Volatile && function.volatility != Volatility::Immutable;
+        let may_suspend =
+            self.may_suspend && routine.kind == RoutineKind::Procedure && !routine.options.changes_session();
+        let callee = may_suspend.then(|| Callee::Procedure(Arc::clone(&routine)));
         self.state.with_routine_session(&routine, || {
-            self.enter(Some(&routine), is_volatile, store, |executor| {
+            self.enter(Some(&routine), is_volatile, callee, store, |executor| {
                 call_function(&routine, function, arguments, &self.state.catalog(), executor)
             })
         })
@@ -155,7 +182,7 @@ impl RoutineHost for Host<'_, '_> {
         depth.set(depth.get() + 1);
         let returned = self.state.with_routine_session(&routine, || {
             let is_volatile = routine.options.volatility == Volatility::Volatile;
-            self.enter(Some(&routine), is_volatile, &*store, |executor| {
+            self.enter(Some(&routine), is_volatile, None, &*store, |executor| {
                 call_trigger(&routine, call, &self.state.catalog(), executor)
             })
         });

@@ -5,6 +5,7 @@
 
 mod cursors;
 mod entry;
+mod exchange;
 mod executor;
 mod host;
 mod plans;
@@ -14,6 +15,7 @@ mod shared_store;
 mod state;
 
 pub use cursors::RoutineCursor;
+pub use entry::run_deferred_triggers;
 pub(super) use entry::run_with_routines;
 pub(crate) use entry::with_read_only_routines;
-pub use entry::{RoutineEffects, run_deferred_triggers, take_routine_effects};
+pub use exchange::{RoutineEffects, RoutineInput, SuspendedCall, take_routine_effects};

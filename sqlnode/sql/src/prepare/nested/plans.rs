@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rockpool_binder::{Shape, Variables};
 use rockpool_catalog::session::{SessionInfo, join_setting_values};
 use rockpool_catalog::{Catalog, depend_on_whole_catalog};
-use rockpool_parser::{SetValue, Statement, StatementKind, parse_one};
+use rockpool_parser::{FetchCursor, SetValue, Statement, StatementKind, parse_one};
 use rockpool_plpgsql::Sql;
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState, Store, Type};
@@ -25,7 +25,14 @@ const RECENT_PLANS_BYTES_MAX: usize = 16 << 20;
 pub(super) enum Step {
     Role(Arc<Statement>),
     Run(Arc<Prepared>, Option<RecordFields>),
-    Set { name: String, value: String, local: bool },
+    /// Without a value, the setting is reset.
+    Set {
+        name: String,
+        value: Option<String>,
+        local: bool,
+    },
+    Fetch(FetchCursor),
+    Close(String),
 }
 
 /// What has been looked up with one catalog and session.
@@ -71,6 +78,20 @@ impl RecentPlans {
         }
         Ok(step)
     }
+}
+
+fn unplanned_step(kind: &StatementKind) -> Option<Step> {
+    Some(match kind {
+        StatementKind::Set { name, value, local } => {
+            let value =
+                if let SetValue::Values(values) = value { Some(join_setting_values(name, values)) } else { None };
+            Step::Set { name: name.clone(), value, local: *local }
+        }
+        StatementKind::Reset(Some(name)) => Step::Set { name: name.clone(), value: None, local: false },
+        StatementKind::Fetch(fetch) => Step::Fetch(fetch.clone()),
+        StatementKind::Close(Some(name)) => Step::Close(name.clone()),
+        _ => return None,
+    })
 }
 
 /// Returns what a routine runs in place of SHOW, which only the session could execute.
@@ -120,8 +141,8 @@ impl Planner<'_> {
             return self.admit(prepared);
         }
         let statement = parsed.cloned().map_or_else(|| parse_one(&request.sql.text), Ok)?;
-        if let StatementKind::Set { name, value: SetValue::Values(values), local } = statement.kind() {
-            return Ok(Step::Set { name: name.clone(), value: join_setting_values(name, values), local: *local });
+        if let Some(step) = unplanned_step(statement.kind()) {
+            return Ok(step);
         }
         let statement = equivalent_statement(&statement).map_or(Ok(statement), |query| parse_one(&query))?;
         if matches!(statement.kind(), StatementKind::Role(_)) {

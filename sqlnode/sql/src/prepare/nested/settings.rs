@@ -3,10 +3,13 @@
 //! The session applies `SET` and `set_config()` only after the client's statement, so routines work with a copy.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rockpool_catalog::Routine;
-use rockpool_catalog::session::{SessionInfo, lock_session_state};
-use rockpool_types::Result;
+use rockpool_catalog::access::denied_error;
+use rockpool_catalog::session::{SessionInfo, SessionRoles, lock_session_state};
+use rockpool_plan::env::Runtime;
+use rockpool_types::{Result, SqlError, Store};
 
 use super::state::CallState;
 
@@ -19,47 +22,95 @@ pub(super) struct NestedSession {
     current: Option<Rc<SessionInfo>>,
     /// The session's pending changes that `current` includes.
     applied: Vec<Change>,
+    /// The roles after a routine's SET ROLE.
+    roles: Option<Arc<SessionRoles>>,
+    /// True while code runs as its owner rather than as the session's role.
+    runs_as_owner: bool,
+}
+
+fn last_value<'c>(changes: &'c [Change], name: &str) -> Option<&'c String> {
+    changes.iter().rfind(|change| change.0 == name).map(|change| &change.1)
+}
+
+impl Drop for CallState<'_> {
+    /// The statement may fail or run again, so only the session makes a change of role last.
+    fn drop(&mut self) {
+        self.publish_roles(None);
+    }
 }
 
 impl CallState<'_> {
     /// Returns the session with all changes so far. It is the same allocation for as long as nothing changes.
     pub(super) fn session(&self) -> Result<Rc<SessionInfo>> {
-        let NestedSession { current, applied } = &mut *self.session.borrow_mut();
+        let NestedSession { current, applied, roles, runs_as_owner } = &mut *self.session.borrow_mut();
         let current = current.get_or_insert_with(|| Rc::new(self.root.session.clone()));
         let pending =
             Some(&lock_session_state(&current.state).changed_settings).filter(|pending| **pending != *applied).cloned();
         if let Some(pending) = pending {
             let mut changed = SessionInfo::clone(current);
-            for (name, value, _) in pending.iter().filter(|change| !applied.contains(change)) {
-                changed.set_for_routine(name, value)?;
+            for (name, value, _) in
+                pending.iter().filter(|it| last_value(&pending, &it.0) != last_value(applied, &it.0))
+            {
+                match name.as_str() {
+                    "role" => *roles = Some(self.switch_role(&mut changed, value, *runs_as_owner)?),
+                    _ => changed.set_for_routine(name, value)?,
+                }
             }
             (*current, *applied) = (Rc::new(changed), pending);
         }
         Ok(Rc::clone(current))
     }
 
+    fn switch_role(&self, session: &mut SessionInfo, role: &str, runs_as_owner: bool) -> Result<Arc<SessionRoles>> {
+        let before = session.roles().ok_or_else(|| SqlError::unsupported("SET ROLE without a client's session"))?;
+        if runs_as_owner || before.role != session.user {
+            return Err(denied_error("cannot set parameter \"role\" within security-definer function"));
+        }
+        session.set_roles(&before.login, &before.session, if role == "none" { &before.session } else { role });
+        session.settings.insert("role".to_owned(), role.to_owned());
+        self.original_roles.get_or_init(|| Arc::clone(&before));
+        Ok(session.roles().unwrap_or(before))
+    }
+
+    /// Puts these roles, or else the original ones, in the state that all copies of the session share.
+    fn publish_roles(&self, roles: Option<&Arc<SessionRoles>>) {
+        if let Some(roles) = roles.or(self.original_roles.get()) {
+            lock_session_state(&self.root.session.state).identity.roles = Some(Arc::clone(roles));
+        }
+    }
+
     /// Returns to an earlier state, and withdraws the changes since then.
     pub(super) fn restore_session(&self, earlier: NestedSession) {
         lock_session_state(&self.root.session.state).changed_settings.clone_from(&earlier.applied);
+        self.publish_roles(earlier.roles.as_ref());
         self.session.replace(earlier);
     }
 
     /// Calls `run` as a routine's SECURITY DEFINER and SET clauses ask.
     pub(super) fn with_routine_session<T>(&self, routine: &Routine, run: impl FnOnce() -> Result<T>) -> Result<T> {
         let options = &routine.options;
-        if !options.security_definer && options.settings.is_empty() {
+        if !options.changes_session() {
             return run();
         }
+        self.with_session(options.security_definer.then_some(&routine.owner), &options.settings, run)
+    }
+
+    pub(super) fn with_session<T>(
+        &self,
+        owner: Option<&String>,
+        settings: &[(String, String)],
+        run: impl FnOnce() -> Result<T>,
+    ) -> Result<T> {
         let mut inner = SessionInfo::clone(&*self.session()?);
-        if options.security_definer {
-            inner.user.clone_from(&routine.owner);
-        }
-        options.settings.iter().try_for_each(|(name, value)| inner.set_for_routine(name, value))?;
+        owner.into_iter().for_each(|owner| inner.user.clone_from(owner));
+        settings.iter().try_for_each(|(name, value)| inner.set_for_routine(name, value))?;
         let outer = self.session.borrow().clone();
-        self.session.borrow_mut().current = Some(Rc::new(inner));
+        let runs_as_owner = outer.runs_as_owner || owner.is_some();
+        self.session.replace(NestedSession { current: Some(Rc::new(inner)), runs_as_owner, ..outer.clone() });
         let result = run();
+        self.publish_roles(outer.roles.as_ref());
         // A SET clause also ends the effect of SET LOCAL on that setting.
-        let is_confined = |(name, _, local): &Change| *local && options.settings.iter().any(|(own, _)| own == name);
+        let is_confined = |(name, _, local): &Change| *local && settings.iter().any(|(own, _)| own == name);
         let pending = &mut lock_session_state(&self.root.session.state).changed_settings;
         pending.retain(|change| !is_confined(change));
         pending.extend(outer.applied.iter().filter(|change| is_confined(change)).cloned());
@@ -67,10 +118,14 @@ impl CallState<'_> {
         result
     }
 
-    pub(super) fn change_setting(&self, name: &str, value: &str, local: bool) -> Result<()> {
-        SessionInfo::clone(&*self.session()?).set_for_routine(name, value)?;
-        rockpool_plan::system::check_setting_name(name, self.root.session)?;
-        self.root.eval_context().settings.set(name, value, local)?;
+    /// Runs SET, or RESET if there is no value.
+    pub(super) fn change_setting(&self, name: &str, value: Option<&str>, local: bool, store: &dyn Store) -> Result<()> {
+        let (session, catalog) = (self.session()?, self.catalog());
+        rockpool_plan::system::check_setting_name(name, &session)?;
+        let (value, runtime) = (session.resolve_setting(name, value)?, Runtime::new(&catalog, &session, &[]));
+        let context = runtime.eval_context();
+        context.catalog.authorize_setting(name, &value, Some(store))?;
+        context.settings.set(name, &value, local)?;
         self.session().map(drop)
     }
 }

@@ -1,9 +1,10 @@
 //! The state that all routine calls of one client statement share.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
 
 use rockpool_catalog::Catalog;
+use rockpool_catalog::session::SessionRoles;
 use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, SqlError, SqlState};
 
@@ -11,6 +12,7 @@ use super::cursors::Cursors;
 use super::plans::RecentPlans;
 use super::settings::NestedSession;
 use crate::prepare::Caches;
+use crate::routines::SavedFrame;
 
 /// Maximum number of routines and triggers that are running at once.
 const CALL_DEPTH_MAX: usize = 500;
@@ -31,6 +33,11 @@ pub(super) struct CallState<'a> {
     pub(super) schema_changes: RefCell<Vec<String>>,
     /// False at commit, when nothing can run again to get reserved sequence values.
     pub(super) can_rerun: bool,
+    pub(super) suspended: Cell<Option<SavedFrame>>,
+    /// True while a schema change runs, whose functions must not start another.
+    pub(super) in_schema_change: Cell<bool>,
+    /// The session's own roles, once a routine has switched them.
+    pub(super) original_roles: OnceCell<Arc<SessionRoles>>,
     pub(super) trigger_depth: Cell<usize>,
     call_depth: Cell<usize>,
     statements: Cell<u64>,
@@ -49,6 +56,9 @@ impl<'a> CallState<'a> {
             cursors,
             schema_changes,
             can_rerun,
+            suspended: Cell::new(None),
+            in_schema_change: Cell::new(false),
+            original_roles: OnceCell::new(),
             trigger_depth,
             call_depth,
             statements,

@@ -68,12 +68,48 @@ impl Frame<'_> {
     }
 
     fn with_element(&self, (ty, array): (&Type, &Value), subscripts: Vec<Value>, element: Value) -> Result<Value> {
-        let function = resolve_function(
-            "array_assign",
-            &[ty.clone(), ty.element().unwrap_or(ty).clone(), Type::array_of(Type::Int4)],
-        )?;
-        let arguments = [array.clone(), element, Value::array(Type::Int4, subscripts)];
-        self.executor.evaluate(&|ctx| function.call(&arguments, &ctx.eval))
+        let types = [ty.clone(), ty.element().unwrap_or(ty).clone(), Type::array_of(Type::Int4)];
+        self.call_built_in("array_assign", &types, &[array.clone(), element, Value::array(Type::Int4, subscripts)])
+    }
+
+    fn with_slice(
+        &self,
+        (ty, array): (&Type, &Value),
+        bounds: &[[Option<Arc<Sql>>; 2]],
+        slice: Typed,
+    ) -> Result<Value> {
+        // An extreme value stands for the array's own bound.
+        let side = |at: usize, omitted: i32| {
+            let given = |bound| self.eval_integer(bound, "array subscript in assignment").map(|it| it as i32);
+            let values = bounds.iter().map(|pair| pair[at].as_ref().map_or(Ok(omitted), given).map(Value::Int4));
+            values.collect::<Result<Vec<_>>>().map(|values| Value::array(Type::Int4, values))
+        };
+        let types = [ty.clone(), ty.clone(), Type::array_of(Type::Int4), Type::array_of(Type::Int4)];
+        let arguments = [array.clone(), convert(slice, ty, self.executor)?, side(0, i32::MIN)?, side(1, i32::MAX)?];
+        self.call_built_in("array_assign_slice", &types, &arguments)
+    }
+
+    fn with_json_part(&self, json: &Value, subscripts: &[Arc<Sql>], part: Typed) -> Result<Value> {
+        let subscripts = subscripts.iter().map(|subscript| self.eval(subscript)).collect::<Result<Vec<_>>>()?;
+        let is_array = Value::Bool(matches!(subscripts.first(), Some((Type::Int2 | Type::Int4, _))));
+        let key = |subscript: Typed| match subscript.0.without_domain() {
+            ty if ty.is_text() || matches!(ty, Type::Int2 | Type::Int4) => {
+                convert(subscript, &Type::Text, self.executor)
+            }
+            ty => Err(mismatch_error(format!("subscript type {ty} is not supported"))),
+        };
+        let path = Value::array(Type::Text, subscripts.into_iter().map(key).collect::<Result<Vec<_>>>()?);
+        let types = [Type::Jsonb, Type::array_of(Type::Text), Type::Jsonb, Type::Bool];
+        self.call_built_in(
+            "_jsonb_assign",
+            &types,
+            &[json.clone(), path, convert(part, &Type::Jsonb, self.executor)?, is_array],
+        )
+    }
+
+    fn call_built_in(&self, name: &str, types: &[Type], arguments: &[Value]) -> Result<Value> {
+        let function = resolve_function(name, types)?;
+        self.executor.evaluate(&|ctx| function.call(arguments, &ctx.eval))
     }
 
     /// Returns a copy of `whole` in which the part at `path` is replaced.
@@ -93,10 +129,17 @@ impl Frame<'_> {
                 values[at] = self.replace_part((&fields[at].1, &values[at]), rest, value, slot)?;
                 record(&fields, values)?
             }
+            [Step::Subscripts(subscripts)] if *ty.without_domain() == Type::Jsonb => {
+                self.with_json_part(whole, subscripts, value)?
+            }
+            [Step::Slice(bounds)] if ty.without_domain().element().is_some() => {
+                self.with_slice((ty.without_domain(), whole), bounds, value)?
+            }
+            [Step::Slice(_), ..] => return Err(mismatch_error(format!("cannot assign to this slice of type {ty}"))),
             [Step::Subscripts(subscripts), rest @ ..] => {
                 let element = match ty.without_domain() {
                     Type::Array(element) => element,
-                    Type::Jsonb => return Err(SqlError::unsupported("a subscripted assignment to a jsonb variable")),
+
                     _ => {
                         return Err(mismatch_error(format!(
                             "cannot subscript type {ty} because it does not support subscripting"
@@ -120,6 +163,19 @@ impl Frame<'_> {
 
     /// Assigns a row to one row variable, or its columns to a list of targets. No row means all NULLs.
     pub(super) fn assign_row(&mut self, targets: &[Target], columns: &RecordFields, row: Option<Row>) -> Result<()> {
+        let wanted = match targets {
+            [] => None,
+            [target] if self.is_row_variable(target) => {
+                self.variables[target.slot].shape.ty.fields().map(|fields| fields.types().len())
+            }
+            _ => Some(targets.len()),
+        };
+        if row.is_some() && wanted.is_some_and(|wanted| wanted != columns.len()) {
+            self.fail_extra_check(
+                "strict_multi_assignment",
+                mismatch_error("the numbers of columns and targets differ"),
+            )?;
+        }
         let row = row.unwrap_or_else(|| vec![Value::Null; columns.len()]);
         match targets {
             [target] if self.is_row_variable(target) => self.assign(target, (Type::Record, record(columns, row)?)),

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use rockpool_catalog::session::send_notice;
 use rockpool_plan::env::routine_signature;
 use rockpool_plpgsql::{Diagnostic, Handlers, Level, Raise, Sql, Statement, Target, state_by_name};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Flow, Frame, null_error};
+use super::suspension::Position;
 use crate::routines::executor::add_context;
 
 /// The routine name that marks an error of RAISE, which a handler can catch whatever its code is.
@@ -43,17 +43,27 @@ impl Frame<'_> {
     }
 
     pub(super) fn run_with_handlers(&mut self, statements: &[Statement], handlers: &Handlers) -> Result<Flow> {
+        if let Some(Position::Handler(at, error)) = self.positions.pop() {
+            return self.run_handler(handlers, at, error);
+        }
         let (executor, mut flow) = (self.executor, Flow::Next);
-        let failure = executor.attempt(&mut || self.run_statements(statements).map(|next| flow = next))?;
-        let Some(error) = failure.map(|error| self.with_place(error)) else { return Ok(flow) };
-        let handler = handlers.list.iter().find(|(conditions, _)| conditions.iter().any(|it| it.matches(error.state)));
-        let Some((_, statements)) = handler else { return Err(error) };
+        self.subtransactions += 1;
+        let failure = executor.attempt(&mut || self.run_statements(statements).map(|next| flow = next));
+        self.subtransactions -= 1;
+        let Some(error) = failure?.map(|error| self.with_place(error)) else { return Ok(flow) };
+        let handler =
+            handlers.list.iter().position(|(conditions, _)| conditions.iter().any(|it| it.matches(error.state)));
+        let Some(at) = handler else { return Err(error) };
         self.define(handlers.sqlstate, (Type::Text, Value::text(error.state.as_str())))?;
         self.define(handlers.sqlerrm, (Type::Text, Value::text(&error.message)))?;
-        let outer = self.caught.replace(error);
-        let flow = self.run_statements(statements);
+        self.run_handler(handlers, at, error)
+    }
+
+    fn run_handler(&mut self, handlers: &Handlers, at: usize, error: SqlError) -> Result<Flow> {
+        let outer = self.caught.replace(error.clone());
+        let flow = self.run_statements(&handlers.list[at].1);
         self.caught = outer;
-        flow
+        Ok(self.leave(flow?, || Position::Handler(at, error)))
     }
 
     pub(super) fn raise_again(&mut self) -> Result<()> {
@@ -104,19 +114,58 @@ impl Frame<'_> {
     }
 
     pub(super) fn raise(&self, raise: &Raise) -> Result<()> {
-        let report = match raise.level {
-            Level::Exception => return Err(self.build_report(raise, SqlState::RAISE_EXCEPTION)?),
-            Level::Warning => self.build_report(raise, SqlState::WARNING)?,
-            Level::Notice | Level::Info => self.build_report(raise, SqlState::SUCCESSFUL_COMPLETION)?,
-            Level::Log | Level::Debug => return self.build_report(raise, SqlState::SUCCESSFUL_COMPLETION).map(drop),
+        let default = match raise.level {
+            Level::Exception => SqlState::RAISE_EXCEPTION,
+            Level::Warning => SqlState::WARNING,
+            _ => SqlState::SUCCESSFUL_COMPLETION,
         };
-        send_notice(self.executor.root().session, report.state, report.message.clone());
+        self.report(raise.level, self.build_report(raise, default)?)
+    }
+
+    /// Fails with a report, or sends it as a notice if `client_min_messages` allows.
+    fn report(&self, level: Level, report: SqlError) -> Result<()> {
+        let least = match self.executor.setting("client_min_messages")?.as_str() {
+            "log" => Level::Log,
+            "warning" => Level::Warning,
+            "error" | "fatal" | "panic" => Level::Exception,
+            other if other.starts_with("debug") => Level::Debug,
+            _ => Level::Notice,
+        };
+        let severity = match level {
+            Level::Exception => return Err(report),
+            Level::Info => "INFO",
+            _ if level < least => return Ok(()),
+            Level::Debug => "DEBUG",
+            Level::Log => "LOG",
+            Level::Notice => "NOTICE",
+            Level::Warning => "WARNING",
+        };
+        self.executor
+            .root()
+            .session
+            .raise_notice(severity, report.with_context(self.describe_place().unwrap_or_default()));
         Ok(())
     }
 
+    /// Returns the level at which the settings enable an optional check.
+    pub(super) fn extra_check(&self, name: &str) -> Result<Option<Level>> {
+        for (setting, level) in [("plpgsql.extra_errors", Level::Exception), ("plpgsql.extra_warnings", Level::Warning)]
+        {
+            if self.executor.setting(setting)?.split(',').any(|item| [name, "all"].contains(&item.trim())) {
+                return Ok(Some(level));
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn fail_extra_check(&self, name: &str, report: SqlError) -> Result<()> {
+        self.extra_check(name)?.map_or(Ok(()), |level| self.report(level, report))
+    }
+
     pub(super) fn assert(&self, condition: &Arc<Sql>, message: Option<&Arc<Sql>>) -> Result<()> {
-        let setting = self.executor.root().session.settings.get("plpgsql.check_asserts");
-        if setting.is_some_and(|value| matches!(value.as_str(), "off" | "false" | "0")) || self.is_true(condition)? {
+        if matches!(self.executor.setting("plpgsql.check_asserts")?.as_str(), "off" | "false" | "0")
+            || self.is_true(condition)?
+        {
             return Ok(());
         }
         let message = message.map(|message| self.eval_text(message)).transpose()?.flatten();

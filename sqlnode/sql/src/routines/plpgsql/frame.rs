@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use rockpool_binder::Shape;
 use rockpool_catalog::Routine;
-use rockpool_plpgsql::{Program, Slot, Sql};
+use rockpool_plpgsql::{NameConflict, Program, Slot, Sql};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
+use super::suspension::Position;
 use crate::routines::convert::{Typed, convert, format_value};
 use crate::routines::executor::{CallMemory, Executor, Request};
 
@@ -26,9 +27,14 @@ pub(in crate::routines) struct Frame<'a> {
     /// The line and name of the current statement. `None` while an error that has its context is raised again.
     pub(super) place: Option<(usize, &'static str)>,
     pub(super) memory: CallMemory<'a>,
+    pub(super) conflict: NameConflict,
+    /// The number of running blocks whose handlers would catch an error.
+    pub(super) subtransactions: usize,
+    /// The positions of the running constructs, innermost first. Empty unless the call is being suspended or resumed.
+    pub(super) positions: Vec<Position>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(super) struct Variable {
     /// The declared type. A `record` has the fields of the last row assigned to it.
     pub(super) shape: Shape,
@@ -46,6 +52,8 @@ pub(super) enum Flow {
     Exit(usize),
     Continue(usize),
     Return,
+    /// Out of the call, until its transaction has ended.
+    Suspend,
 }
 
 pub(super) fn null_error(what: &str) -> SqlError {
@@ -77,6 +85,9 @@ impl<'a> Frame<'a> {
             caught: None,
             place: Some((1, "function entry")),
             memory,
+            conflict: NameConflict::Error,
+            subtransactions: 0,
+            positions: vec![],
         }
     }
 
@@ -84,14 +95,7 @@ impl<'a> Frame<'a> {
         let named =
             sql.names.iter().map(|name| &self.variables[name.slot]).map(|it| (it.shape.clone(), it.value.clone()));
         let (shapes, values) = named.chain(self.tables.iter().cloned()).unzip();
-        Request {
-            sql: Arc::clone(sql),
-            shapes,
-            values,
-            conflict: self.program.conflict,
-            is_dynamic: false,
-            is_loop: false,
-        }
+        Request { sql: Arc::clone(sql), shapes, values, conflict: self.conflict, is_dynamic: false, is_loop: false }
     }
 
     pub(super) fn eval(&self, expression: &Arc<Sql>) -> Result<Typed> {

@@ -1,15 +1,14 @@
-//! Runs SQL statements, procedure calls and cursors.
+//! Runs SQL statements and cursors.
 
 use std::sync::Arc;
 
 use rockpool_binder::Shape;
 use rockpool_catalog::session::CommandTag;
 use rockpool_parser::FetchDirection;
-use rockpool_plpgsql::{CallArgument, Destination, Motion, Name, Open, Query, Slot, Sql, Target};
+use rockpool_plpgsql::{Destination, Motion, Name, Open, Query, Slot, Sql, Target};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Frame, mismatch_error, null_error};
-use crate::routines::convert::with_types;
 use crate::routines::executor::Request;
 
 impl Frame<'_> {
@@ -27,7 +26,7 @@ impl Frame<'_> {
             sql: Arc::new(Sql { text, names }),
             shapes,
             values,
-            conflict: self.program.conflict,
+            conflict: self.conflict,
             is_dynamic: true,
             is_loop: false,
         })
@@ -36,8 +35,9 @@ impl Frame<'_> {
     pub(super) fn run_query(&mut self, query: &Query, destination: Option<&Destination>) -> Result<()> {
         let (request, mut first) = (self.query_request(query)?, None);
         let strict = destination.is_some_and(|destination| destination.strict);
+        let checks_count = !request.is_dynamic && destination.is_some() && self.extra_check("too_many_rows")?.is_some();
         let completed = self.executor.run(&request, &mut |_, row| {
-            let goes_on = request.is_dynamic || (strict && first.is_none());
+            let goes_on = request.is_dynamic || ((strict || checks_count) && first.is_none());
             first.get_or_insert(row);
             Ok(goes_on)
         })?;
@@ -58,7 +58,15 @@ impl Frame<'_> {
             _ if self.row_count > 1 && (strict || (changes_rows && !request.is_dynamic)) => {
                 failure(SqlState::TOO_MANY_ROWS, "query returned more than one row")
             }
-            (Some(destination), Some(columns)) => self.assign_row(&destination.targets, &columns, first),
+            (Some(destination), Some(columns)) => {
+                if checks_count && self.row_count > 1 {
+                    self.fail_extra_check(
+                        "too_many_rows",
+                        SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row"),
+                    )?;
+                }
+                self.assign_row(&destination.targets, &columns, first)
+            }
         }
     }
 
@@ -68,26 +76,6 @@ impl Frame<'_> {
             .map(|completed| self.set_row_count(completed.tag.rows()))
     }
 
-    pub(super) fn call(&mut self, call: &Arc<Sql>, arguments: &[CallArgument]) -> Result<()> {
-        let mut values = Vec::new();
-        let completed = self.executor.run(&self.request(call), &mut |columns, row| {
-            values = with_types(columns, row).collect();
-            Ok(true)
-        })?;
-        let parameters = completed.procedure.iter().flat_map(|procedure| &procedure.parameters).enumerate();
-        for ((at, parameter), value) in parameters.filter(|(_, it)| it.mode.is_output()).zip(values) {
-            let named = arguments.iter().find(|argument| argument.name.as_ref() == Some(&parameter.name));
-            let argument = named.or(arguments.get(at).filter(|argument| argument.name.is_none()));
-            let Some(target) = argument.and_then(|argument| argument.variable.as_ref()) else {
-                let message =
-                    format!("the argument for output parameter {} of the procedure must be a variable", at + 1);
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            };
-            self.assign(target, value)?;
-        }
-        Ok(())
-    }
-
     pub(super) fn cursor_name(&self, slot: Slot) -> Result<&str> {
         self.variables[slot]
             .value
@@ -95,12 +83,19 @@ impl Frame<'_> {
             .ok_or_else(|| null_error(&format!("cursor variable \"{}\"", self.name_of(slot))))
     }
 
-    pub(super) fn open_cursor(&mut self, Open { cursor, arguments, query, scroll }: &Open) -> Result<String> {
+    pub(super) fn open_cursor(
+        &mut self,
+        Open { cursor, is_constant, arguments, query, scroll }: &Open,
+    ) -> Result<String> {
         if self.variables[*cursor].shape.ty != Type::Text {
             return Err(mismatch_error(format!(
                 "variable \"{}\" must be of type cursor or refcursor",
                 self.name_of(*cursor)
             )));
+        }
+        if *is_constant && self.variables[*cursor].value.is_null() {
+            let message = format!("variable \"{}\" is declared CONSTANT", self.name_of(*cursor));
+            return Err(SqlError::new(SqlState::ERROR_IN_ASSIGNMENT, message));
         }
         arguments.iter().try_for_each(|(target, value)| self.assign(target, self.eval(value)?))?;
         let name =

@@ -1,10 +1,11 @@
 //! Runs blocks, and dispatches their statements.
 
 use rockpool_binder::Shape;
-use rockpool_plpgsql::{Action, Block, Branch, Declaration, Statement, Target, TypeName};
+use rockpool_plpgsql::{Action, Block, Branch, Declaration, NameConflict, Statement, Target, TypeName};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
 use super::frame::{Flow, Frame, Variable};
+use super::suspension::Position;
 use crate::routines::convert::Typed;
 
 impl Frame<'_> {
@@ -13,12 +14,29 @@ impl Frame<'_> {
         self.memory.charge(self.variables.len() * size_of::<Variable>())?;
         given.enumerate().try_for_each(|(slot, value)| self.define(slot, value))?;
         self.define(self.program.found, (Type::Bool, Value::Bool(false)))?;
-        let ran = self.run_block(&self.program.body).and_then(|_| self.complete_result());
-        ran.map_err(|error| self.with_place(error)).map(|()| self.returned)
+        self.run_body()
+    }
+
+    pub(super) fn run_body(mut self) -> Result<Vec<Value>> {
+        let executor = self.executor;
+        self.conflict =
+            self.program.conflict.unwrap_or(match executor.setting("plpgsql.variable_conflict")?.as_str() {
+                "use_variable" => NameConflict::UseVariable,
+                "use_column" => NameConflict::UseColumn,
+                _ => NameConflict::Error,
+            });
+        let ran = self.run_block(&self.program.body);
+        if matches!(ran, Ok(Flow::Suspend)) {
+            executor.suspended().set(Some(self.save()?));
+            return Ok(vec![]);
+        }
+        ran.and_then(|_| self.complete_result()).map_err(|error| self.with_place(error)).map(|()| self.returned)
     }
 
     fn run_block(&mut self, block: &Block) -> Result<Flow> {
-        block.declarations.iter().try_for_each(|declaration| self.declare(declaration))?;
+        if !self.is_resuming() {
+            block.declarations.iter().try_for_each(|declaration| self.declare(declaration))?;
+        }
         let flow = match &block.handlers {
             Some(handlers) => self.run_with_handlers(&block.statements, handlers)?,
             None => self.run_statements(&block.statements)?,
@@ -38,11 +56,12 @@ impl Frame<'_> {
 
     pub(super) fn run_statements(&mut self, statements: &[Statement]) -> Result<Flow> {
         self.executor.root().count_row_and_check_cancel()?;
-        for Statement { line, action } in statements {
+        let first = if let Some(Position::Statement(at)) = self.positions.pop() { at } else { 0 };
+        for (at, Statement { line, action }) in statements.iter().enumerate().skip(first) {
             self.place = Some((*line, action.name()));
             match self.run_action(action)? {
                 Flow::Next => {}
-                flow => return Ok(flow),
+                flow => return Ok(self.leave(flow, || Position::Statement(at))),
             }
         }
         Ok(Flow::Next)
@@ -53,7 +72,9 @@ impl Frame<'_> {
             Action::Block(block) => return self.run_block(block),
             Action::If(branches, otherwise) => return self.run_branch(branches, Some(otherwise)),
             Action::Case { subject, branches, otherwise } => {
-                subject.iter().try_for_each(|(slot, value)| self.define(*slot, self.eval(value)?))?;
+                if let Some((slot, value)) = subject.as_ref().filter(|_| !self.is_resuming()) {
+                    self.define(*slot, self.eval(value)?)?;
+                }
                 return self.run_branch(branches, otherwise.as_ref());
             }
             Action::Loop { depth, kind, body } => return self.run_loop(*depth, kind, body),
@@ -72,7 +93,8 @@ impl Frame<'_> {
             Action::Assert(condition, message) => self.assert(condition, message.as_ref()),
             Action::Run(query, destination) => self.run_query(query, destination.as_ref()),
             Action::Perform(query) => self.perform(query),
-            Action::Call(call, arguments) => self.call(call, arguments),
+            Action::Call(call, arguments) => return self.call(call, arguments),
+            Action::EndTransaction { commits } => return self.end_transaction(*commits),
             Action::Diagnostics { stacked, items } => self.get_diagnostics(*stacked, items),
             Action::Open(open) => self.open_cursor(open).map(drop),
             Action::Fetch { cursor, motion, targets } => self.fetch(*cursor, motion, targets),
@@ -82,13 +104,22 @@ impl Frame<'_> {
     }
 
     fn run_branch(&mut self, branches: &[Branch], otherwise: Option<&Vec<Statement>>) -> Result<Flow> {
-        for (condition, statements) in branches {
-            if self.is_true(condition)? {
-                return self.run_statements(statements);
-            }
-        }
+        let chosen = match self.positions.pop() {
+            Some(Position::Branch(chosen)) => chosen,
+            _ => self.choose_branch(branches)?,
+        };
         let missing =
             || SqlError::new(SqlState::CASE_NOT_FOUND, "case not found").with_hint("Add an ELSE to the CASE.");
-        self.run_statements(otherwise.ok_or_else(missing)?)
+        let flow = self.run_statements(chosen.map(|at| &branches[at].1).or(otherwise).ok_or_else(missing)?)?;
+        Ok(self.leave(flow, || Position::Branch(chosen)))
+    }
+
+    fn choose_branch(&self, branches: &[Branch]) -> Result<Option<usize>> {
+        for (at, (condition, _)) in branches.iter().enumerate() {
+            if self.is_true(condition)? {
+                return Ok(Some(at));
+            }
+        }
+        Ok(None)
     }
 }
