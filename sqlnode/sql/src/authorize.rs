@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rockpool_catalog::access::meta::{META_SCHEMA, is_internal_schema};
 use rockpool_catalog::access::{Authority, Requirement, check_requirements, denied_error};
-use rockpool_catalog::session::{Present, SessionInfo, SessionRoles, search_path};
+use rockpool_catalog::session::{Present, SessionInfo, SessionRoles};
 use rockpool_catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
 use rockpool_parser::SyntaxTree;
 use rockpool_parser::name::name_parts;
@@ -48,7 +48,7 @@ pub(crate) fn capture_present(catalog: Arc<Catalog>, store: &dyn Store, session:
 pub(crate) fn refreshing_session(tree: &SyntaxTree, catalog: &Catalog, session: &SessionInfo) -> Option<SessionInfo> {
     let SyntaxTree::Refresh(refresh) = tree else { return None };
     let Relation::Table(view) =
-        catalog.resolve_relation(&name_parts(&refresh.name).ok()?, &search_path(session)).ok()??
+        catalog.resolve_relation(&name_parts(&refresh.name).ok()?, &catalog.usable_search_path(session)).ok()??
     else {
         return None;
     };

@@ -338,6 +338,9 @@ impl Binder<'_> {
                 {
                     self.reject_ctid_operand(operand)?;
                 }
+                if let Some(call) = self.bind_user_binary(&left, op, &right, left_pos)? {
+                    return Ok(call);
+                }
                 let Some(symbol) = operator_symbol(op) else {
                     return Err(self.unsupported_error(&format!("the operator {op}"), whole));
                 };
@@ -397,6 +400,9 @@ impl Binder<'_> {
         {
             let negative = number.strip_prefix('-').map_or_else(|| format!("-{number}"), str::to_string);
             return self.bind_number(&negative, self.expr_position(operand));
+        }
+        if let Some(call) = self.bind_user_prefix(op, operand)? {
+            return Ok(call);
         }
         if *op == UnaryOperator::Not {
             let expr = self.bind_expr(operand)?;

@@ -431,6 +431,10 @@ impl<'a> Binder<'a> {
         if from == *to || (context == CastContext::Implicit && from.same_base(to)) {
             return Ok(expr);
         }
+        if let Some(cast) = self.find_user_cast(&from, to, context) {
+            let converted = self.apply_user_cast(&cast, expr, position)?;
+            return self.coerce(converted, to, context, position);
+        }
         if from == Type::Unknown
             && let Some(id) = expr.explicit_collation()
         {
@@ -476,7 +480,11 @@ impl<'a> Binder<'a> {
     fn coerce_for_assignment(&mut self, expr: Expr, to: &Type, column: &str) -> Result<Expr> {
         let from = expr.ty();
         let position = position_of(&expr);
-        if from != Type::Unknown && from != *to && !rockpool_types::can_cast(&from, to, CastContext::Assignment) {
+        if from != Type::Unknown
+            && from != *to
+            && !rockpool_types::can_cast(&from, to, CastContext::Assignment)
+            && self.find_user_cast(&from, to, CastContext::Assignment).is_none()
+        {
             let message = match column {
                 "" => format!("expression must be of type {to}, not {from}"),
                 _ => format!("column \"{column}\" is of type {} but expression is of type {}", to.base(), from.base()),

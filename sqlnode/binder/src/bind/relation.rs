@@ -345,7 +345,7 @@ impl Binder<'_> {
 
     /// Returns the schemas that are searched for unqualified names, in order.
     pub fn search_path(&self) -> Vec<String> {
-        rockpool_catalog::session::search_path(self.session)
+        self.catalog.usable_search_path(self.session)
     }
 
     pub(super) fn find_system_table(&self, parts: &[String]) -> Option<&'static SystemTable> {

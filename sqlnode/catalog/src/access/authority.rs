@@ -12,10 +12,25 @@ use super::membership::{
 use super::meta;
 use super::object::Securable;
 use crate::catalog::{Catalog, ObjectClass, Policy, RoleAccess, Table, is_temporary_schema};
-use crate::session::{SessionInfo, SessionRoles};
+use crate::session::{SessionInfo, SessionRoles, search_path};
 
 pub fn denied_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+}
+
+impl Catalog {
+    /// Returns the session's search path without the schemas that its role may not use.
+    pub fn usable_search_path(&self, session: &SessionInfo) -> Vec<String> {
+        let mut path = search_path(session);
+        if !self.access.is_unused() || session.has_switched_role() {
+            let authority = Authority::current(self, session);
+            // The cluster's own schemas have their own check, which tells the user more than a missing table would.
+            path.retain(|schema| {
+                meta::is_internal_schema(schema) || authority.require_on_schema(schema, Privileges::USAGE).is_ok()
+            });
+        }
+        path
+    }
 }
 
 pub struct Authority<'a> {

@@ -199,9 +199,9 @@ fn ends_targets(parser: &Parser<'_>, at: usize) -> bool {
 
 fn parse_targets(parser: &mut Parser<'_>) -> Parsed<Targets> {
     const IN_SCHEMAS: [&str; 5] = ["TABLE", "SEQUENCE", "FUNCTION", "PROCEDURE", "ROUTINE"];
-    const NAMED: [&str; 6] = ["TABLE", "SEQUENCE", "SCHEMA", "DATABASE", "TYPE", "DOMAIN"];
-    const UNSUPPORTED: [&str; 6] =
-        ["FOREIGN DATA WRAPPER", "FOREIGN SERVER", "LANGUAGE", "LARGE OBJECT", "PARAMETER", "TABLESPACE"];
+    const NAMED: [&str; 7] = ["TABLE", "SEQUENCE", "SCHEMA", "DATABASE", "TYPE", "DOMAIN", "LANGUAGE"];
+    const UNSUPPORTED: [&str; 5] =
+        ["FOREIGN DATA WRAPPER", "FOREIGN SERVER", "LARGE OBJECT", "PARAMETER", "TABLESPACE"];
     if let Some(kind) = IN_SCHEMAS.into_iter().find(|kind| take_words(parser, &format!("ALL {kind}S IN SCHEMA"))) {
         return Ok(Targets::InSchemas(kind, parser.parse_comma_separated(Parser::parse_identifier)?));
     }

@@ -43,14 +43,14 @@ pub enum SyntaxTree {
 /// DROP command tags for the unsupported kinds of object.
 const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP ACCESS METHOD",
-    "DROP CAST",
     "DROP CONVERSION",
     "DROP EVENT TRIGGER",
     "DROP EXTENSION",
     "DROP FOREIGN DATA WRAPPER",
     "DROP FOREIGN TABLE",
     "DROP LANGUAGE",
-    "DROP OPERATOR",
+    "DROP OPERATOR CLASS",
+    "DROP OPERATOR FAMILY",
     "DROP PUBLICATION",
     "DROP RULE",
     "DROP SERVER",

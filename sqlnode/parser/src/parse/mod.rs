@@ -403,9 +403,10 @@ pub fn parse_one(sql: &str) -> Result<Statement> {
 /// Splits a text into its tokens as written, without whitespace and comments, each with its range of bytes.
 pub fn tokenize(sql: &str) -> Result<Vec<(Token, Range<usize>)>> {
     let source = Source::new(sql);
-    let tokens = source.tokens(0)?.into_iter();
+    let mut tokens = source.tokens(0)?;
+    tokens.dedup_by(|token, before| routine::join_operator(before, token));
     let place = |it: TokenWithSpan| (it.token, source.byte_offset(it.span.start)..source.byte_offset(it.span.end));
-    Ok(tokens.filter(|token| !matches!(token.token, Token::Whitespace(_))).map(place).collect())
+    Ok(tokens.into_iter().filter(|token| !matches!(token.token, Token::Whitespace(_))).map(place).collect())
 }
 
 /// Parses the type of a PL/pgSQL variable.

@@ -130,6 +130,9 @@ fn strip_whitespace(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         if let Token::Word(word) = &mut token.token {
             word.value.truncate(truncate_name(&word.value, NAME_BYTES_MAX).len());
         }
+        if kept.last_mut().is_some_and(|last| super::routine::join_operator(last, &token)) {
+            continue;
+        }
         match (&token.token, kept.last_mut().map(|last| &mut last.token)) {
             (Token::Whitespace(blank), _) => {
                 newline |= matches!(blank, Whitespace::Newline | Whitespace::SingleLineComment { .. });

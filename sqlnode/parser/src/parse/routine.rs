@@ -1,4 +1,7 @@
-//! Parses the statements that define functions, procedures and aggregates, and DO.
+//! Parses the statements that define functions, procedures, aggregates, operators and casts, and DO.
+
+mod attributes;
+mod operator;
 
 use std::ops::Range;
 
@@ -11,6 +14,8 @@ use sqlparser::tokenizer::{Location, Token};
 use super::definition::{take_any, take_words, unexpected};
 use super::dialect::peek_word_uppercase;
 use crate::name::case_fold_ident;
+use attributes::parse_aggregate;
+pub(super) use operator::join_operator;
 
 pub(super) type Parsed<T> = Result<T, ParserError>;
 
@@ -31,9 +36,21 @@ pub(super) const NOUNS: [(&str, RoutineNoun); 4] = [
 
 #[derive(Clone, Debug)]
 pub enum RoutineStatement {
+    /// Without a function, the cast is `WITH INOUT`.
+    CreateCast {
+        types: RoutineName,
+        function: Option<RoutineName>,
+        is_binary: bool,
+        context: rockpool_types::CastContext,
+    },
     Create(Box<CreateRoutine>),
     Alter(RoutineNoun, RoutineName, RoutineChange),
-    Drop { noun: RoutineNoun, names: Vec<RoutineName>, if_exists: bool, cascade: bool },
+    Drop {
+        noun: RoutineNoun,
+        names: Vec<RoutineName>,
+        if_exists: bool,
+        cascade: bool,
+    },
     Comment(RoutineNoun, RoutineName, Option<String>),
 }
 
@@ -98,11 +115,10 @@ pub enum RoutineOption {
     Set(String, Option<Vec<String>>),
     /// `RESET name`, or `RESET ALL`.
     Reset(Option<String>),
-    Transition(ObjectName),
-    Final(ObjectName),
-    Combine(ObjectName),
-    StateType(TypeSyntax),
-    InitialState(String),
+    /// An attribute of an aggregate or operator that names a function.
+    FunctionAttribute(String, ObjectName),
+    TypeAttribute(String, TypeSyntax),
+    TextAttribute(String, String),
     Unsupported(String),
 }
 
@@ -188,17 +204,31 @@ pub(super) fn parse_routine_statement(parser: &mut Parser<'_>) -> Parsed<Option<
     let start = parser.index();
     let verb =
         ["CREATE OR REPLACE", "CREATE", "ALTER", "DROP", "COMMENT ON"].into_iter().find(|it| take_words(parser, it));
-    let Some((verb, noun)) = verb.and_then(|verb| Some((verb, take_choice(parser, &NOUNS)?))) else {
+    let Some((verb, noun)) =
+        verb.and_then(|verb| Some((verb, take_choice(parser, &NOUNS).or_else(|| operator::take_noun(parser))?)))
+    else {
         rewind(parser, start);
         return Ok(None);
     };
+    let parse_name: fn(&mut Parser<'_>) -> Parsed<RoutineName> = match noun.kind {
+        Some(RoutineKind::Operator) => operator::parse_operator_signature,
+        Some(RoutineKind::Cast) => operator::parse_cast_types,
+        _ => parse_routine_name,
+    };
     Ok(Some(match (verb, noun.kind) {
-        ("ALTER", _) => RoutineStatement::Alter(noun, parse_routine_name(parser)?, parse_change(parser)?),
-        ("COMMENT ON", _) => RoutineStatement::Comment(noun, parse_routine_name(parser)?, parse_comment_text(parser)?),
+        ("CREATE", Some(RoutineKind::Cast)) => operator::parse_cast(parser)?,
+        ("CREATE", Some(RoutineKind::Operator)) => {
+            RoutineStatement::Create(Box::new(operator::parse_operator(parser)?))
+        }
+        ("ALTER", Some(RoutineKind::Cast)) | ("CREATE OR REPLACE", Some(RoutineKind::Cast | RoutineKind::Operator)) => {
+            return unexpected(parser, "another kind of object");
+        }
+        ("ALTER", _) => RoutineStatement::Alter(noun, parse_name(parser)?, parse_change(parser)?),
+        ("COMMENT ON", _) => RoutineStatement::Comment(noun, parse_name(parser)?, parse_comment_text(parser)?),
         ("DROP", _) => RoutineStatement::Drop {
             noun,
             if_exists: take_words(parser, "IF EXISTS"),
-            names: parser.parse_comma_separated(parse_routine_name)?,
+            names: parser.parse_comma_separated(parse_name)?,
             cascade: parse_cascade(parser),
         },
         (_, None) => return unexpected(parser, "FUNCTION or PROCEDURE"),
@@ -333,6 +363,10 @@ fn parse_option(parser: &mut Parser<'_>) -> Parsed<RoutineOption> {
         () if take_words(parser, "SET TIME ZONE") => {
             RoutineOption::Set("timezone".to_owned(), Some(vec![parse_word_or_literal(parser)?]))
         }
+        () if take_words(parser, "SET ROLE") => refuse_rest(parser, "SET ROLE as an option of a routine"),
+        () if word == "SET" && parser.peek_nth_token_ref(1).token == Token::LParen => {
+            refuse_rest(parser, "changing an operator's estimators")
+        }
         () if take_words(parser, "SET") => match parse_setting_name(parser)? {
             name if take_words(parser, "FROM CURRENT") => RoutineOption::Set(name, None),
             _ if !parser.consume_token(&Token::Eq) && !take_words(parser, "TO") => return unexpected(parser, "TO"),
@@ -359,52 +393,4 @@ fn parse_change(parser: &mut Parser<'_>) -> Parsed<RoutineChange> {
             RoutineChange::Options(options)
         }
     })
-}
-
-fn parse_aggregate(parser: &mut Parser<'_>, create: &mut CreateRoutine) -> Parsed<()> {
-    let mut rest = (parser.index()..)
-        .map(|at| &parser.token_at(at).token)
-        .take_while(|it| !matches!(it, Token::EOF | Token::SemiColon));
-    if rest.any(|token| matches!(token, Token::Word(word) if word.keyword == sqlparser::keywords::Keyword::ORDER)) {
-        create.options.push(refuse_rest(parser, "a user-defined ordered-set aggregate"));
-        return Ok(());
-    }
-    // The old syntax has no parameter list, but the option BASETYPE.
-    if parser.peek_nth_token_ref(2).token != Token::Eq
-        && !parser.consume_tokens(&[Token::LParen, Token::Mul, Token::RParen])
-    {
-        create.parameters = parse_bracketed(parser, parse_parameter)?;
-    }
-    parser.expect_token(&Token::LParen)?;
-    let options = parser.parse_comma_separated(|parser| parse_aggregate_option(parser, &mut create.parameters))?;
-    create.options.extend(options.into_iter().flatten());
-    match create.options.last() {
-        Some(RoutineOption::Unsupported(_)) => Ok(()),
-        _ => parser.expect_token(&Token::RParen).map(drop),
-    }
-}
-
-fn parse_aggregate_option(
-    parser: &mut Parser<'_>,
-    parameters: &mut Vec<ParameterSyntax>,
-) -> Parsed<Option<RoutineOption>> {
-    let name = case_fold_ident(&parser.parse_identifier()?);
-    let _ = parser.consume_token(&Token::Eq);
-    Ok(Some(match name.as_str() {
-        "sfunc" | "sfunc1" => RoutineOption::Transition(parser.parse_object_name(false)?),
-        "finalfunc" => RoutineOption::Final(parser.parse_object_name(false)?),
-        "combinefunc" => RoutineOption::Combine(parser.parse_object_name(false)?),
-        "stype" | "stype1" => RoutineOption::StateType(parse_type(parser)?),
-        "initcond" | "initcond1" => RoutineOption::InitialState(parse_word_or_literal(parser)?),
-        "parallel" => parse_parallel(parser)?,
-        "sspace" => return parser.parse_number().map(|_| None),
-        "basetype" if parser.peek_token_ref().to_string().trim_matches(['"', '\'']).eq_ignore_ascii_case("any") => {
-            return parse_word_or_literal(parser).map(|_| None);
-        }
-        "basetype" => {
-            parameters.push(parse_parameter(parser)?);
-            return Ok(None);
-        }
-        other => refuse_rest(parser, &format!("the aggregate option {other}")),
-    }))
 }

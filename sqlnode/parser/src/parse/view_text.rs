@@ -168,6 +168,9 @@ pub fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup: &dyn C
     for name in std::mem::take(&mut renderer.mentions.collations) {
         renderer.edit_collation(&name);
     }
+    for at in (2..renderer.tokens.len()).filter(|_| catalog.routines.has_operators_or_casts()) {
+        renderer.edit_operator(at);
+    }
     let text = replace_ranges(&text, renderer.edits);
     Ok(match has_names {
         true => format!(" {text};"),
@@ -254,6 +257,31 @@ impl<'a> Renderer<'a> {
         let id = self.view.routines_named(&name_parts(name).ok()?).next()?;
         let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
         self.edits.push((range, self.lookup.function_name(id)?));
+        Some(())
+    }
+
+    /// Qualifies a token with its present schema, if it names a user-defined operator.
+    fn edit_operator(&mut self, at: usize) -> Option<()> {
+        let [(earlier, qualifier), (before, _), (token, range)] = &self.tokens[at - 2..=at] else { return None };
+        let (written, start) = match (earlier, before) {
+            (Token::Word(schema), Token::Period) => {
+                let schema =
+                    if schema.quote_style.is_some() { schema.value.clone() } else { schema.value.to_lowercase() };
+                (vec![schema, token.to_string()], qualifier.start)
+            }
+            _ => (vec![token.to_string()], range.start),
+        };
+        let operator = self
+            .catalog
+            .routines
+            .by_id(self.view.routines_named(&written).next()?)
+            .filter(|it| !it.kind.is_callable())?;
+        let name = format!("{}.{token}", quote_identifier(&operator.schema));
+        let edit = match before {
+            Token::Period | Token::LParen => (start..range.end, name),
+            _ => (self.tokens[at - 1].1.end..range.end, format!(" OPERATOR({name})")),
+        };
+        self.edits.push(edit);
         Some(())
     }
 

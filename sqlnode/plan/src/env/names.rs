@@ -42,7 +42,7 @@ impl NameResolver<'_> {
 
     fn find_relation(&self, name: &str) -> Option<&Relation> {
         let parts = split_qualified_name(name)?;
-        self.catalog.resolve_relation(&parts, &search_path(self.session)).ok().flatten()
+        self.catalog.resolve_relation(&parts, &self.catalog.usable_search_path(self.session)).ok().flatten()
     }
 
     fn routine(&self, oid: u32) -> Option<&Routine> {
@@ -133,7 +133,7 @@ impl CatalogLookup for NameResolver<'_> {
         if self.catalog.user_type(oid).is_some() {
             return self.user_type_is_visible(oid);
         }
-        let path = search_path(self.session);
+        let path = self.catalog.usable_search_path(self.session);
         let first = path.iter().find(|candidate| {
             self.catalog_with_dependency().relation(candidate, &name).is_some()
                 || crate::system::find_table(candidate, &name).is_some()

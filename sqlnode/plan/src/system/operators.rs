@@ -200,7 +200,7 @@ fn pg_aggregate(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         .collect())
 }
 
-fn pg_operator(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_operator(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |line: &'static str| {
         let [id, name, kind, left, right, result, commutator, negator, function, merges, hashes] =
             split_fields(line, ' ');
@@ -225,10 +225,13 @@ fn pg_operator(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             ]
         })
     };
-    Ok(data_lines(data::OPERATORS_DATA).filter_map(row).collect())
+    Ok(data_lines(data::OPERATORS_DATA)
+        .filter_map(row)
+        .chain(super::routines::pg_operator_rows(catalog, context))
+        .collect())
 }
 
-fn pg_cast(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_cast(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |line: &'static str| {
         let [id, from, to, function, context, method] = split_fields(line, ' ');
         let both = Type::by_name(from).is_some() && Type::by_name(to).is_some();
@@ -243,7 +246,7 @@ fn pg_cast(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             row
         })
     };
-    Ok(data_lines(data::CASTS_DATA).filter_map(row).collect())
+    Ok(data_lines(data::CASTS_DATA).filter_map(row).chain(super::routines::pg_cast_rows(catalog)).collect())
 }
 
 /// An operator class of btree indexes.

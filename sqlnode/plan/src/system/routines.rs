@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use rockpool_catalog::session::Row;
 use rockpool_catalog::{
-    Catalog, Deferral, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineType, StoredExpr,
-    SupportFunction, Table, TableTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming, routine_type_name,
+    AggregateMode, Catalog, Deferral, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineType,
+    StoredExpr, SupportFunction, Table, TableTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming,
+    routine_type_name,
 };
 use rockpool_types::func::Volatility;
-use rockpool_types::{EvalContext, INFORMATION_SCHEMA, PG_CATALOG, Result, RoutineText, Type, Value};
+use rockpool_types::{CastContext, EvalContext, INFORMATION_SCHEMA, PG_CATALOG, Result, RoutineText, Type, Value};
 
 use super::TableDefinition;
 use super::relations::schema_oid;
@@ -23,12 +24,26 @@ pub(super) const TABLE_DEFINITIONS: &[TableDefinition] = &[
 ];
 
 pub(super) const PG_PROC_OID: u32 = 1255;
+const PG_CAST_OID: u32 = 2605;
+const PG_OPERATOR_OID: u32 = 2617;
 pub(super) const PG_TRIGGER_OID: u32 = 2620;
 pub(super) const LANGUAGES: [(u32, &str); 3] = [(12, "internal"), (14, "sql"), (13_567, "plpgsql")];
 
 /// Returns the OID of the system table that lists a routine or a trigger.
 pub(super) fn class_of(catalog: &Catalog, id: u32) -> Option<u32> {
-    catalog.routines.by_id(id).map(|_| PG_PROC_OID).or(catalog.routines.trigger_by_id(id).map(|_| PG_TRIGGER_OID))
+    catalog
+        .routines
+        .by_id(id)
+        .map(|it| class_of_kind(it.kind))
+        .or(catalog.routines.trigger_by_id(id).map(|_| PG_TRIGGER_OID))
+}
+
+pub(super) fn class_of_kind(kind: RoutineKind) -> u32 {
+    match kind {
+        RoutineKind::Operator => PG_OPERATOR_OID,
+        RoutineKind::Cast => PG_CAST_OID,
+        _ => PG_PROC_OID,
+    }
 }
 
 fn initial(word: &str) -> Value {
@@ -38,7 +53,7 @@ fn initial(word: &str) -> Value {
 fn source(routine: &Routine) -> &str {
     match &routine.body {
         RoutineBody::Sql(source) | RoutineBody::Plpgsql(source) => source,
-        RoutineBody::Standard { .. } => "",
+        RoutineBody::Standard { .. } | RoutineBody::Operator(_) | RoutineBody::Cast(..) => "",
         RoutineBody::Aggregate(_) => "aggregate_dummy",
     }
 }
@@ -96,32 +111,82 @@ pub(super) fn pg_proc_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Vec<
         row.extend([if settings.is_empty() { Value::Null } else { Value::array(Type::Text, settings) }, Value::Null]);
         row
     };
-    catalog.routines.all().map(row).collect()
+    catalog.routines.callable().map(row).collect()
+}
+
+fn support_oid(routine: &Routine, function: Option<&SupportFunction>) -> Value {
+    oid(match function {
+        Some(SupportFunction::Routine(id)) => *id,
+        Some(SupportFunction::BuiltIn(name)) => {
+            let inputs: Vec<u32> = routine.input_types().map(RoutineType::oid).collect();
+            super::operators::find_procedure_oid(name, &inputs)
+                .unwrap_or_else(|| super::operators::any_function_oid(name))
+        }
+        None => 0,
+    })
 }
 
 pub(super) fn pg_aggregate_rows(catalog: &Catalog) -> impl Iterator<Item = Row> {
-    let function = |function: Option<&SupportFunction>| match function {
-        Some(SupportFunction::Routine(id)) => oid(*id),
-        Some(SupportFunction::BuiltIn(name)) => oid(super::operators::any_function_oid(name)),
-        None => oid(0),
-    };
-    catalog.routines.all().filter_map(move |routine| {
+    catalog.routines.all().filter_map(|routine| {
         let (aggregate, mut row) = (routine.aggregate()?, vec![oid(routine.id), char('n'), int2(0)]);
-        row.extend(
-            [
-                Some(&aggregate.transition),
-                aggregate.finish.as_ref(),
-                aggregate.combine.as_ref(),
-                None,
-                None,
-                None,
-                None,
-                None,
-            ]
-            .map(function),
-        );
-        row.extend([boolean(false), boolean(false), char('r'), char('r'), oid(0), oid(aggregate.state.oid())]);
-        row.extend([int4(0), oid(0), int4(0), nullable_text(aggregate.initial.as_ref()), Value::Null]);
+        let (moving, inverse) = aggregate.moving.as_ref().map(|(mode, inverse)| (mode, inverse)).unzip();
+        let modes: [Option<&AggregateMode>; 2] = [Some(&aggregate.plain), moving];
+        let (steps, finishes) = (modes.map(|mode| Some(&mode?.transition)), modes.map(|mode| mode?.finish.as_ref()));
+        let functions = [steps[0], finishes[0], aggregate.combine.as_ref(), None, None, steps[1], inverse, finishes[1]];
+        row.extend(functions.map(|function| support_oid(routine, function)));
+        row.extend(modes.map(|mode| boolean(mode.is_some_and(|it| it.finish_takes_inputs))));
+        row.extend(modes.map(|mode| char(mode.map_or('r', |it| it.finish_modifies.into()))));
+        row.push(oid(0));
+        for mode in modes {
+            row.extend([oid(mode.map_or(0, |it| it.state.oid())), int4(mode.map_or(0, |it| it.state_bytes as i32))]);
+        }
+        row.extend(modes.map(|mode| nullable_text(mode.and_then(|it| it.initial.as_ref()))));
+        Some(row)
+    })
+}
+
+pub(super) fn pg_operator_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Vec<Row> {
+    let owner_oid = super::roles::owner_oids(context);
+    let row = |routine: &Arc<Routine>| {
+        let RoutineBody::Operator(operator) = &routine.body else { return None };
+        let operands = |it: &Routine| {
+            [2, 1].map(|back| it.parameters.len().checked_sub(back).map_or(0, |at| it.parameters[at].ty.oid()))
+        };
+        let related = |name: &Option<String>, types| {
+            let mut named =
+                name.iter().flat_map(|name| catalog.routines.in_schema(routine.kind, &routine.schema, name));
+            named.find(|other| operands(other) == types).map_or(0, |other| other.id)
+        };
+        let [left, right] = operands(routine);
+        let mut row = vec![
+            oid(routine.id),
+            text(&routine.name),
+            oid(schema_oid(catalog, &routine.schema)),
+            oid(owner_oid(&routine.owner)),
+        ];
+        row.extend([char(if left == 0 { 'l' } else { 'b' }), boolean(operator.merges), boolean(operator.hashes)]);
+        row.extend([left, right, routine.result.oid()].map(oid));
+        row.extend([related(&operator.commutator, [right, left]), related(&operator.negator, [left, right])].map(oid));
+        row.extend([support_oid(routine, Some(&operator.function)), oid(0), oid(0)]);
+        Some(row)
+    };
+    catalog.routines.all().filter_map(row).collect()
+}
+
+pub(super) fn pg_cast_rows(catalog: &Catalog) -> impl Iterator<Item = Row> {
+    catalog.routines.all().filter_map(|cast| {
+        let RoutineBody::Cast(context, function) = &cast.body else { return None };
+        let context = match context {
+            CastContext::Implicit => 'i',
+            CastContext::Assignment => 'a',
+            CastContext::Explicit => 'e',
+        };
+        let mut row: Row = [cast.id, cast.input_types().next()?.oid(), cast.result.oid()].map(oid).into();
+        row.extend([
+            support_oid(cast, function.as_ref()),
+            char(context),
+            char(if function.is_some() { 'f' } else { 'i' }),
+        ]);
         Some(row)
     })
 }
@@ -222,7 +287,7 @@ fn routines(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         runs.extend(type_runs(&it.result, "type_udt_catalog", context).into_iter().filter(|_| is_function));
         sparse_row("routines", runs)
     };
-    Ok(catalog.routines.all().map(row).collect())
+    Ok(catalog.routines.callable().map(row).collect())
 }
 
 fn parameters(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -242,7 +307,7 @@ fn parameters(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> 
     };
     Ok(catalog
         .routines
-        .all()
+        .callable()
         .flat_map(|routine| (0..routine.parameters.len()).map(move |at| row(routine, at)))
         .collect())
 }

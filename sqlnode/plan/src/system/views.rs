@@ -137,11 +137,11 @@ impl Dependencies {
 
     /// Adds the dependencies of routines and triggers, and corrects the class of the routines that others depend on.
     fn add_routines(&mut self, catalog: &Catalog) {
-        use super::routines::{PG_PROC_OID, PG_TRIGGER_OID};
+        use super::routines::{PG_TRIGGER_OID, class_of_kind};
         for routine in catalog.routines.all() {
             for id in routine.dependencies() {
                 self.add(
-                    (PG_PROC_OID, routine.id, 0),
+                    (class_of_kind(routine.kind), routine.id, 0),
                     if catalog.user_type(id).is_some() { (PG_TYPE_OID, id, 0) } else { relation(id) },
                     'n',
                 );
@@ -153,9 +153,9 @@ impl Dependencies {
         }
         for row in &mut self.0 {
             if let [.., class, Value::Oid(id), _, _] = &mut row[..]
-                && catalog.routines.by_id(*id).is_some()
+                && let Some(routine) = catalog.routines.by_id(*id)
             {
-                *class = oid(PG_PROC_OID);
+                *class = oid(class_of_kind(routine.kind));
             }
         }
     }

@@ -8,8 +8,8 @@ use super::{Database, own_file, scratch_path};
 pub(super) const ROLES_TABLE: &str = "CREATE TABLE system.roles (name text PRIMARY KEY, login bool, superuser bool)";
 const SAMPLE_ROLES: [&str; 4] = [ROLES_TABLE, "CREATE ROLE g_keeper", "CREATE ROLE g_clerk", "CREATE ROLE \"g staff\""];
 
-fn check_script(name: &str) {
-    let script = std::fs::read_to_string(own_file("privileges").join(name)).unwrap();
+pub(super) fn check_script(name: &str) {
+    let script = std::fs::read_to_string(own_file(name)).unwrap();
     let steps: Vec<Vec<&str>> = script.split("\n> ").skip(1).map(|step| step.lines().collect()).collect();
     let commands = steps.iter().flat_map(|step| ["\\set SQLSTATE 00000", step[0], "\\echo @ :SQLSTATE"]);
     let options = ["-XAtq", "-F", " | ", "-P", "null=NULL", "-c", ROLES_TABLE];
@@ -38,32 +38,37 @@ fn check_script(name: &str) {
 
 #[test]
 fn grants_follow_postgresql() {
-    check_script("recorded_grants");
+    check_script("privileges/recorded_grants");
 }
 
 #[test]
 fn roles_follow_postgresql() {
-    check_script("recorded_roles");
+    check_script("privileges/recorded_roles");
 }
 
 #[test]
 fn policies_follow_postgresql() {
-    check_script("recorded_policies");
+    check_script("privileges/recorded_policies");
 }
 
 #[test]
 fn routines_and_types_follow_postgresql() {
-    check_script("recorded_routines");
+    check_script("privileges/recorded_routines");
+}
+
+#[test]
+fn roles_in_routines_and_search_paths_follow_postgresql() {
+    check_script("privileges/recorded_contexts");
 }
 
 #[test]
 fn open_access_lasts_until_privileges_are_managed() {
-    check_script("open_access");
+    check_script("privileges/open_access");
 }
 
 #[test]
 fn secrets_of_the_cluster_cannot_be_granted() {
-    check_script("meta");
+    check_script("privileges/meta");
 }
 
 fn restore(path: &str) -> Database {

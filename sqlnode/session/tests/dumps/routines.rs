@@ -1,5 +1,6 @@
 //! Dumps and psql's descriptions of functions, procedures, aggregates and triggers.
 
+use crate::privileges::check_script;
 use crate::{Database, own_file, restore_plain};
 
 /// Compares the output of `NAME.sql` with `NAME.txt`, which was recorded from PostgreSQL 15.
@@ -21,4 +22,23 @@ fn routines_and_triggers_survive_a_dump() {
 #[test]
 fn routines_and_triggers_of_postgresql_restore() {
     assert_recorded_output(&Database::from_script(&own_file("routines_from_postgresql.sql")), "routines_probes");
+}
+
+#[test]
+fn procedures_end_transactions_as_in_postgresql() {
+    check_script("routines_with_transactions");
+}
+
+#[test]
+fn routines_share_cursors_and_settings_with_their_session() {
+    check_script("routines_in_sessions");
+}
+
+#[test]
+fn operators_casts_and_trigger_modes_survive_a_dump() {
+    let dump = Database::from_script(&own_file("routines_operators.sql")).dump(&[]);
+    let copy = restore_plain("routines_operators.sql", &dump);
+    assert_eq!(copy.dump(&[]), dump);
+    let insert = "INSERT INTO diary VALUES (1, 'yes', 'ok'::varchar), (2, 'yes', 'sad'::varchar)";
+    assert_eq!(copy.psql([insert, "TABLE summary"]), "1|yes!|t\n3|YES!|f\n");
 }

@@ -2,7 +2,7 @@
 //!
 //! It speaks the simple protocol, which is all that PostgreSQL's own programs use. Transactions run one at a time.
 
-use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -70,15 +70,8 @@ fn serve(mut stream: TcpStream, shared: &Shared) -> io::Result<()> {
         "rockpool" => DatabaseId::MAIN,
         _ => DatabaseInfo::for_session(session.info(), &*shared.store.lock().unwrap(), &shared.caches).unwrap().id,
     };
-    let mut connection = Connection {
-        session,
-        shared,
-        database,
-        store: None,
-        writer: BufWriter::new(stream),
-        copying: None,
-        clock_us: 0,
-    };
+    let mut connection =
+        Connection { session, shared, database, store: None, stream, unsent: Vec::new(), copying: None, clock_us: 0 };
     connection.send(b'R', &[0; 4]);
     let ended = connection.run(&mut reader);
     connection.rollback();
@@ -101,7 +94,9 @@ struct Connection<'a> {
     database: DatabaseId,
     /// The store, while a transaction is open.
     store: Option<MutexGuard<'a, MemoryStore>>,
-    writer: BufWriter<TcpStream>,
+    stream: TcpStream,
+    /// The replies since the last flush, or since the start of the statement.
+    unsent: Vec<u8>,
     copying: Option<(Box<CopyStatement>, CopyReader)>,
     clock_us: i64,
 }
@@ -116,7 +111,7 @@ impl Connection<'_> {
             while let Some(output) = self.session.poll_output() {
                 self.perform(output).into_iter().for_each(|input| self.feed(input));
             }
-            self.writer.flush()?;
+            self.flush();
             let mut tag = [0];
             reader.read_exact(&mut tag)?;
             let body = read_body(reader)?;
@@ -134,9 +129,13 @@ impl Connection<'_> {
         self.session.handle_input(Now { wall_us: 1_700_000_000_000_000 + self.clock_us, ..Now::default() }, input);
     }
 
-    /// Buffers a message. A lost client is noticed at the next flush.
+    /// A lost client is noticed at the next read.
+    fn flush(&mut self) {
+        let _ = self.stream.write_all(&std::mem::take(&mut self.unsent));
+    }
+
     fn send(&mut self, tag: u8, body: &[u8]) {
-        let _ = self.writer.write_all(&[&[tag][..], &(body.len() as u32 + 4).to_be_bytes(), body].concat());
+        self.unsent.extend([&[tag][..], &(body.len() as u32 + 4).to_be_bytes(), body].concat());
     }
 
     fn send_report(&mut self, tag: u8, severity: &str, state: &str, message: &str) {
@@ -198,6 +197,8 @@ impl Connection<'_> {
                     (&DatabaseStore::read_only(self.store.as_deref()?, self.database), self.session.info());
                 return Some(Input::Prepared(prepare(&statement, store, info, &self.shared.caches, &hints)));
             }
+            Output::Start { .. } | Output::Flush => self.flush(),
+            Output::Unsay => self.unsent.clear(),
             Output::Confirm => return Some(Input::Confirmed(Ok(true))),
             Output::Run => {
                 return Some(Input::Ran(self.run_statement().unwrap_or_else(|it| StatementResult::done(Err(it)))));

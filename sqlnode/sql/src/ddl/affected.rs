@@ -3,7 +3,7 @@
 //! Names are resolved exactly as the change will resolve them, with the same catalog and search path. Unresolved names
 //! are omitted, since the change will fail on them or skip them.
 
-use rockpool_catalog::session::{SessionInfo, search_path};
+use rockpool_catalog::session::SessionInfo;
 use rockpool_catalog::{Catalog, Relation};
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_parser::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
@@ -20,7 +20,7 @@ struct AccessCollector<'a> {
 /// Returns the relations that a schema change creates, alters, drops or references in a foreign key. A schema is listed
 /// with an empty relation name.
 pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, session: &SessionInfo) -> Vec<TableAccess> {
-    let mut found = AccessCollector { catalog, path: search_path(session), touched: vec![] };
+    let mut found = AccessCollector { catalog, path: catalog.usable_search_path(session), touched: vec![] };
     let ast = match statement {
         SyntaxTree::Sql(ast) => ast,
         SyntaxTree::Type(statement) => {

@@ -52,7 +52,7 @@ use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};
 
 use rockpool_binder::Binder;
-use rockpool_catalog::session::{CommandTag, SchemaChangeMode, lock_session_state, search_path, send_notice};
+use rockpool_catalog::session::{CommandTag, SchemaChangeMode, lock_session_state, send_notice};
 use rockpool_catalog::{
     Catalog, CatalogWriter, Relation, Schema, Sequence, StoredExpr, Table, check_identifier_length,
 };
@@ -123,7 +123,7 @@ fn run_for_each_object(
             // A name whose relation was just dropped must not reach one further along the search path, for which no
             // privileges were checked.
             if matches!(object_type, ObjectType::Index | ObjectType::Sequence) {
-                let (parts, path) = (name_parts(name)?, search_path(runtime.session));
+                let (parts, path) = (name_parts(name)?, catalog.usable_search_path(runtime.session));
                 let meant = catalog.resolve_relation(&parts, &path)?.map(Relation::id);
                 if reloaded.resolve_relation(&parts, &path)?.is_some_and(|found| Some(found.id()) != meant) {
                     continue;
@@ -181,7 +181,7 @@ pub(crate) fn bind_embedded_query(tree: &SyntaxTree, binder: &mut Binder<'_>) ->
 
 impl<'a> Ddl<'a> {
     fn new(catalog: &'a Catalog, runtime: &'a Runtime<'a>, source: &'a Source, store: &'a mut dyn Store) -> Self {
-        let (path, writer) = (search_path(runtime.session), CatalogWriter::new(store, catalog));
+        let (path, writer) = (catalog.usable_search_path(runtime.session), CatalogWriter::new(store, catalog));
         let mode = lock_session_state(&runtime.session.state).schema_changes.mode;
         Ddl {
             catalog,

@@ -33,7 +33,7 @@ impl Ddl<'_> {
         if self.catalog.schema(&schema).is_none() {
             let id = self.writer.allocate_oid();
             self.writer.put_schema(&Schema { id, name: schema.clone(), owner: session.user.clone() })?;
-            self.path = rockpool_catalog::session::search_path(session);
+            self.path = self.catalog.usable_search_path(session);
         }
         Ok(Some((schema, name.clone())))
     }

@@ -62,7 +62,7 @@ pub(crate) fn compile<'r>(routine: &'r Routine, catalog: &Catalog) -> Result<&'r
             let signature = Signature { name: &routine.name, parameters: &parameters, implicit, returns };
             CompiledBody::Plpgsql(rockpool_plpgsql::parse(text, &signature)?)
         }
-        RoutineBody::Aggregate(_) => CompiledBody::Sql(vec![]),
+        RoutineBody::Aggregate(_) | RoutineBody::Operator(_) | RoutineBody::Cast(..) => CompiledBody::Sql(vec![]),
     };
     Ok(routine.compiled.get_or_init(|| Arc::new(compiled)))
 }

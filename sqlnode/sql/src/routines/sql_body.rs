@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use rockpool_binder::Shape;
-use rockpool_catalog::Routine;
 use rockpool_catalog::session::Row;
+use rockpool_catalog::{Routine, RoutineBody};
 use rockpool_parser::parse;
 use rockpool_plan::env::value_memory_bytes;
 use rockpool_plpgsql::{Name, NameConflict, Sql};
@@ -27,7 +27,13 @@ pub(super) fn split_statements(routine: &Routine, text: &str) -> Result<Vec<Arc<
     let statement = |text: &str| {
         let folded = text.replace("\"\"", "\"").to_lowercase();
         let used = names.iter().filter(|name| name.parts.iter().all(|part| folded.contains(&part.to_lowercase())));
-        Arc::new(Sql { text: text.to_owned(), names: used.cloned().collect() })
+        let text = match (&routine.body, text.split_at_checked("return".len())) {
+            (RoutineBody::Standard { .. }, Some((verb, value))) if verb.eq_ignore_ascii_case("return") => {
+                format!("SELECT{value}")
+            }
+            _ => text.to_owned(),
+        };
+        Arc::new(Sql { text, names: used.cloned().collect() })
     };
     Ok(parse(text)?.iter().map(|parsed| statement(parsed.text())).collect())
 }

@@ -177,6 +177,16 @@ fn memory_is_bounded_and_released() {
 }
 
 #[test]
+fn raised_notices_have_their_level_and_fields() {
+    let mut db = Database::new("SELECT 1");
+    db.check("DO $$ BEGIN RAISE LOG 'a'; RAISE INFO 'b' USING HINT = 'h'; SET client_min_messages = log; RAISE LOG 'c'; END $$", "");
+    let state = db.session.state.lock().unwrap();
+    let raised =
+        state.routines.raised.values().map(|it| (it.severity, &it.report.message[..], it.report.hint.as_deref()));
+    assert_eq!(Vec::from_iter(raised), [("INFO", "b", Some("h")), ("LOG", "c", None)]);
+}
+
+#[test]
 fn statements_with_routines_are_not_short() {
     let db = Database::new(
         "CREATE FUNCTION f() RETURNS int IMMUTABLE RETURN 1;

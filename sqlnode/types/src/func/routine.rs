@@ -138,7 +138,12 @@ impl Accumulator for UserAccumulator {
     fn finish(&mut self, context: &EvalContext<'_>) -> Result<Value> {
         let state = self.current_state(context)?;
         match &self.aggregate.finish {
-            Some(finish) => finish.call(&[state], context),
+            Some(finish) => {
+                // FINALFUNC_EXTRA adds a NULL for each input.
+                let mut arguments = vec![state];
+                arguments.resize(finish.arguments.len(), Value::Null);
+                finish.call(&arguments, context)
+            }
             None => Ok(state),
         }
     }

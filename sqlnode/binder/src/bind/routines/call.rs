@@ -67,8 +67,15 @@ impl Binder<'_> {
         }
     }
 
+    pub(super) fn note_call(&mut self, routine: u32) {
+        if !self.views.is_defining() {
+            self.require_privilege(routine, Privileges::EXECUTE);
+        }
+        self.note_routine(routine);
+    }
+
     /// Returns true if a routine is a better match than a built-in function of its name.
-    fn overrides(&self, candidate: &Candidate, built_in: &ResolvedFunction, types: &[Type]) -> bool {
+    pub(super) fn overrides(&self, candidate: &Candidate, built_in: &ResolvedFunction, types: &[Type]) -> bool {
         let is_superuser = |role| Authority::of(self.catalog, self.session, role).is_superuser;
         let comes_first =
             self.search_path().iter().take_while(|it| *it != PG_CATALOG).any(|it| *it == candidate.routine.schema);
@@ -82,7 +89,7 @@ impl Binder<'_> {
     }
 
     /// A table's whole row is a `record`. It counts as the row type of a parameter with the same fields.
-    fn argument_type(&self, argument: &Expr, routines: &[Arc<Routine>]) -> Type {
+    pub(super) fn argument_type(&self, argument: &Expr, routines: &[Arc<Routine>]) -> Type {
         let Some(fields) = self.fields_of(argument).filter(|_| argument.ty() == Type::Record) else {
             return argument.ty();
         };
@@ -140,11 +147,8 @@ impl Binder<'_> {
         let (routine, args) = (&candidate.routine, self.arrange_arguments(candidate, args, &types, pos)?);
         let function = resolve_routine(routine, &args.iter().map(Expr::ty).collect::<Vec<_>>(), columns, self.catalog)?;
         self.require_schema_usage(&routine.schema);
-        if !self.views.is_defining() {
-            self.require_privilege(routine.id, Privileges::EXECUTE);
-        }
         self.add_view_source(ViewSource::of_routine(&call.written, routine.id), None);
-        self.note_routine(routine.id);
+        self.note_call(routine.id);
         self.routines
             .call_sites
             .extend(pos.get().filter(|_| self.views.expanding.is_none()).map(|at| (at, routine.id)));

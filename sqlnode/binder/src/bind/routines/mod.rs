@@ -1,6 +1,8 @@
 //! Binds calls of user-defined routines, and the names that their statements can use.
 
 mod call;
+mod cast;
+mod operator;
 mod overload;
 mod postpone;
 mod types;

@@ -132,10 +132,13 @@ pub(super) fn resolve_routine(
     let inputs = routine.parameters.iter().zip(types.parameters).filter(|(it, _)| it.mode.is_input());
     let inputs: Vec<Type> = inputs.map(|(_, ty)| ty).collect();
     let mut kind = if routine.returns_set { FunctionKind::Set } else { FunctionKind::Scalar };
-    if let Some(aggregate) = routine.aggregate() {
+    if let Some(aggregate) = routine.aggregate().map(|aggregate| &aggregate.plain) {
         let state = [types.polymorphism.apply(&aggregate.state).ok_or_else(undetermined_error)?];
-        let transition = aggregate_function(&aggregate.transition, &[&state, &inputs[..]].concat(), catalog)?;
-        let finish = aggregate.finish.as_ref().map(|finish| aggregate_function(finish, &state, catalog)).transpose()?;
+        let all = [&state, &inputs[..]].concat();
+        let transition = aggregate_function(&aggregate.transition, &all, catalog)?;
+        let finish_types = if aggregate.finish_takes_inputs { &all[..] } else { &state };
+        let finish =
+            aggregate.finish.as_ref().map(|finish| aggregate_function(finish, finish_types, catalog)).transpose()?;
         if !transition.result.same_base(&state[0])
             || !finish.as_ref().unwrap_or(&transition).result.same_base(&types.result)
         {
@@ -151,13 +154,13 @@ pub(super) fn resolve_routine(
     Ok(user.resolve(inputs, types.result, kind, routine.options.volatility))
 }
 
-/// Resolves an aggregate's transition or final function. Its arguments are never cast.
+/// Resolves a function of an aggregate, operator or cast. Its arguments are never cast.
 pub fn aggregate_function(function: &SupportFunction, types: &[Type], catalog: &Catalog) -> Result<ResolvedFunction> {
     let resolved = match function {
         SupportFunction::BuiltIn(name) => resolve_function(name, types)?,
         SupportFunction::Routine(id) => {
             let routine =
-                catalog.routines.by_id(*id).ok_or_else(|| SqlError::corrupted("an aggregate has lost its function"))?;
+                catalog.routines.by_id(*id).ok_or_else(|| SqlError::corrupted("a routine has lost its function"))?;
             let mut resolved = resolve_routine(routine, types, None, catalog)?;
             resolved.strict = routine.options.strict;
             resolved
@@ -166,7 +169,7 @@ pub fn aggregate_function(function: &SupportFunction, types: &[Type], catalog: &
     let fits =
         |(to, from): (&Type, &Type)| to.same_base(from) || (*to == Type::Text && matches!(from, Type::Varchar(_)));
     if resolved.kind != FunctionKind::Scalar || !resolved.arguments.iter().zip(types).all(fits) {
-        let message = format!("function {} would need a cast to serve in this aggregate", resolved.display_name());
+        let message = format!("function {} would need a cast of its arguments", resolved.display_name());
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
     Ok(resolved)

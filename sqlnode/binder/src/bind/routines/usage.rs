@@ -36,6 +36,7 @@ pub struct RoutineContext {
     pub(super) rows: BTreeMap<Vec<String>, ScopeTable>,
     /// The routine that the name at each position of the text calls.
     pub call_sites: BTreeMap<usize, u32>,
+    pub uses_operator_or_cast: bool,
     /// What the statement whose target is being bound does.
     pub(in crate::bind) event: Option<TriggerEvent>,
 }

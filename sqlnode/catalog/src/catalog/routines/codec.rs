@@ -1,17 +1,20 @@
 //! The stored form of routines and triggers. An enum is stored as its position in a list, so the lists only grow.
 
 use rockpool_types::func::Volatility;
-use rockpool_types::{Result, SqlError};
+use rockpool_types::{CastContext, Result, SqlError};
 
 use super::routine::{
-    Aggregate, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions, SupportFunction,
+    Aggregate, AggregateMode, Operator, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind,
+    RoutineOptions, SupportFunction,
 };
 use super::trigger::{Trigger, TriggerEvent, TriggerMode, TriggerTiming};
 use super::types::{PSEUDO_TYPES, RoutineType};
 use crate::catalog::codec::{read_expression, write_expression};
 use crate::catalog::{Deferral, Reader, Writer};
 
-const KINDS: [RoutineKind; 3] = [RoutineKind::Function, RoutineKind::Procedure, RoutineKind::Aggregate];
+const KINDS: [RoutineKind; 5] =
+    [RoutineKind::Function, RoutineKind::Procedure, RoutineKind::Aggregate, RoutineKind::Operator, RoutineKind::Cast];
+const CAST_CONTEXTS: [CastContext; 3] = [CastContext::Implicit, CastContext::Assignment, CastContext::Explicit];
 const PARAMETER_MODES: [ParameterMode; 5] =
     [ParameterMode::In, ParameterMode::Out, ParameterMode::InOut, ParameterMode::Variadic, ParameterMode::Table];
 const VOLATILITIES: [Volatility; 3] = [Volatility::Immutable, Volatility::Stable, Volatility::Volatile];
@@ -24,6 +27,8 @@ const TAG_SQL: u8 = 0;
 const TAG_PLPGSQL: u8 = 1;
 const TAG_STANDARD: u8 = 2;
 const TAG_AGGREGATE: u8 = 3;
+const TAG_OPERATOR: u8 = 4;
+const TAG_CAST: u8 = 5;
 
 fn damaged_error() -> SqlError {
     SqlError::corrupted("a routine or trigger in the catalog is damaged")
@@ -72,6 +77,28 @@ fn read_support(r: &mut Reader<'_>) -> Result<SupportFunction> {
     }
 }
 
+fn write_aggregate_mode(w: &mut Writer, mode: &AggregateMode) {
+    write_type(w, &mode.state);
+    w.write_optional(mode.initial.as_ref(), |w, text| w.write_text(text));
+    write_support(w, &mode.transition);
+    w.write_optional(mode.finish.as_ref(), write_support);
+    w.write_bool(mode.finish_takes_inputs);
+    w.write_byte(mode.finish_modifies);
+    w.write_u32(mode.state_bytes);
+}
+
+fn read_aggregate_mode(r: &mut Reader<'_>) -> Result<AggregateMode> {
+    Ok(AggregateMode {
+        state: read_type(r)?,
+        initial: r.read_optional(Reader::read_text)?,
+        transition: read_support(r)?,
+        finish: r.read_optional(read_support)?,
+        finish_takes_inputs: r.read_bool()?,
+        finish_modifies: r.read_byte()?,
+        state_bytes: r.read_u32()?,
+    })
+}
+
 fn write_body(w: &mut Writer, body: &RoutineBody) {
     match body {
         RoutineBody::Sql(text) | RoutineBody::Plpgsql(text) => {
@@ -88,11 +115,25 @@ fn write_body(w: &mut Writer, body: &RoutineBody) {
         }
         RoutineBody::Aggregate(aggregate) => {
             w.write_byte(TAG_AGGREGATE);
-            write_type(w, &aggregate.state);
-            w.write_optional(aggregate.initial.as_ref(), |w, text| w.write_text(text));
-            write_support(w, &aggregate.transition);
-            w.write_optional(aggregate.finish.as_ref(), write_support);
+            write_aggregate_mode(w, &aggregate.plain);
+            w.write_optional(aggregate.moving.as_ref(), |w, (mode, inverse)| {
+                write_aggregate_mode(w, mode);
+                write_support(w, inverse);
+            });
             w.write_optional(aggregate.combine.as_ref(), write_support);
+        }
+        RoutineBody::Operator(operator) => {
+            w.write_byte(TAG_OPERATOR);
+            write_support(w, &operator.function);
+            for name in [&operator.commutator, &operator.negator] {
+                w.write_optional(name.as_ref(), |w, name| w.write_text(name));
+            }
+            [operator.hashes, operator.merges].iter().for_each(|flag| w.write_bool(*flag));
+        }
+        RoutineBody::Cast(context, function) => {
+            w.write_byte(TAG_CAST);
+            write_choice(w, &CAST_CONTEXTS, context);
+            w.write_optional(function.as_ref(), write_support);
         }
     }
 }
@@ -105,13 +146,19 @@ fn read_body(r: &mut Reader<'_>) -> Result<RoutineBody> {
             is_expression: r.read_bool()?,
             pieces: r.read_list(|r| Ok((r.read_text()?, r.read_u32()?)))?,
         },
-        TAG_AGGREGATE => RoutineBody::Aggregate(Aggregate {
-            state: read_type(r)?,
-            initial: r.read_optional(Reader::read_text)?,
-            transition: read_support(r)?,
-            finish: r.read_optional(read_support)?,
+        TAG_AGGREGATE => RoutineBody::Aggregate(Box::new(Aggregate {
+            plain: read_aggregate_mode(r)?,
+            moving: r.read_optional(|r| Ok((read_aggregate_mode(r)?, read_support(r)?)))?,
             combine: r.read_optional(read_support)?,
+        })),
+        TAG_OPERATOR => RoutineBody::Operator(Operator {
+            function: read_support(r)?,
+            commutator: r.read_optional(Reader::read_text)?,
+            negator: r.read_optional(Reader::read_text)?,
+            hashes: r.read_bool()?,
+            merges: r.read_bool()?,
         }),
+        TAG_CAST => RoutineBody::Cast(*read_choice(r, &CAST_CONTEXTS)?, r.read_optional(read_support)?),
         _ => return Err(damaged_error()),
     })
 }

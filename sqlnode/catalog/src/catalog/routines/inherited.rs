@@ -18,7 +18,7 @@ pub struct TableTrigger<'a> {
 impl Catalog {
     /// Lists each trigger for its own table, and for the partitions that inherit it.
     pub fn table_triggers(&self) -> Vec<TableTrigger<'_>> {
-        let mut listed = Vec::new();
+        let mut listed: Vec<TableTrigger<'_>> = Vec::new();
         for definition in self.routines.triggers() {
             let mut next = listed.len();
             listed.extend(self.table_by_id(definition.table).map(|table| TableTrigger {

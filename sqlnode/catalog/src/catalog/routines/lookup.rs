@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rockpool_types::{Type, quote_identifier};
 
-use super::routine::Routine;
+use super::routine::{Routine, RoutineKind};
 use super::trigger::Trigger;
 use crate::catalog::{Catalog, FIRST_USER_OID, StoredExpr, Table, is_temporary_schema, resolve_schema_name};
 
@@ -16,6 +16,9 @@ pub const INLINE_BLOCK_OID: u32 = 0;
 pub struct Routines {
     by_id: BTreeMap<u32, Arc<Routine>>,
     by_name: BTreeMap<String, Vec<Arc<Routine>>>,
+    operators: BTreeMap<String, Vec<Arc<Routine>>>,
+    /// The casts by the OID of their source type.
+    casts: BTreeMap<u32, Vec<Arc<Routine>>>,
     triggers: BTreeMap<u32, Arc<Trigger>>,
     /// Each table's triggers in the order of their names, in which they fire.
     by_table: BTreeMap<u32, Vec<Arc<Trigger>>>,
@@ -23,7 +26,12 @@ pub struct Routines {
 
 impl Routines {
     pub fn add(&mut self, routine: Routine) {
-        let (overloads, routine) = (self.by_name.entry(routine.name.clone()).or_default(), Arc::new(routine));
+        let overloads = match routine.kind {
+            RoutineKind::Operator => self.operators.entry(routine.name.clone()).or_default(),
+            RoutineKind::Cast => self.casts.entry(routine.input_types().next().map_or(0, |ty| ty.oid())).or_default(),
+            _ => self.by_name.entry(routine.name.clone()).or_default(),
+        };
+        let routine = Arc::new(routine);
         if self.by_id.insert(routine.id, Arc::clone(&routine)).is_some() {
             overloads.retain(|other| other.id != routine.id);
         }
@@ -48,21 +56,43 @@ impl Routines {
         self.by_id.get(&id)
     }
 
-    pub fn in_schema(&self, schema: &str, name: &str) -> Vec<&Arc<Routine>> {
-        self.by_name.get(name).into_iter().flatten().filter(|routine| routine.schema == schema).collect()
+    pub fn callable(&self) -> impl Iterator<Item = &Arc<Routine>> {
+        self.all().filter(|routine| routine.kind.is_callable())
+    }
+
+    pub fn has_operators_or_casts(&self) -> bool {
+        !(self.operators.is_empty() && self.casts.is_empty())
+    }
+
+    pub fn casts_from(&self, source: u32) -> &[Arc<Routine>] {
+        self.casts.get(&source).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn cast(&self, source: u32, target: u32) -> Option<&Arc<Routine>> {
+        self.casts_from(source).iter().find(|cast| cast.result.oid() == target)
+    }
+
+    /// Returns the overloads of a name. Operators have names of their own, and the callable kinds share theirs.
+    pub fn in_schema(&self, kind: RoutineKind, schema: &str, name: &str) -> Vec<&Arc<Routine>> {
+        let names = if kind == RoutineKind::Operator { &self.operators } else { &self.by_name };
+        names.get(name).into_iter().flatten().filter(|routine| routine.schema == schema).collect()
+    }
+
+    pub fn resolve(&self, parts: &[String], search_path: &[String]) -> Vec<&Arc<Routine>> {
+        self.resolve_as(RoutineKind::Function, parts, search_path)
     }
 
     /// Returns the routines that a name can mean, without those hidden by one earlier on the path.
-    pub fn resolve(&self, parts: &[String], search_path: &[String]) -> Vec<&Arc<Routine>> {
+    pub fn resolve_as(&self, kind: RoutineKind, parts: &[String], search_path: &[String]) -> Vec<&Arc<Routine>> {
         let mut found = match parts {
             // Otherwise a caller could put a function of its own in front of those that a SECURITY DEFINER uses.
             [name] => search_path
                 .iter()
                 .filter(|it| !is_temporary_schema(it))
-                .flat_map(|it| self.in_schema(it, name))
+                .flat_map(|it| self.in_schema(kind, it, name))
                 .collect(),
             [schema, name] | [_, schema, name] => {
-                resolve_schema_name(schema, search_path).map_or(vec![], |it| self.in_schema(it, name))
+                resolve_schema_name(schema, search_path).map_or(vec![], |it| self.in_schema(kind, it, name))
             }
             _ => vec![],
         };

@@ -11,8 +11,8 @@ mod types;
 pub use inherited::TableTrigger;
 pub use lookup::{INLINE_BLOCK_OID, Routines};
 pub use routine::{
-    Aggregate, CompiledBody, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions,
-    SupportFunction,
+    Aggregate, AggregateMode, CompiledBody, Operator, Parallel, Parameter, ParameterMode, Routine, RoutineBody,
+    RoutineKind, RoutineOptions, SupportFunction,
 };
 pub use storage::{deferred_trigger_prefix, depend_on_routines};
 pub use trigger::{BuiltInTrigger, Trigger, TriggerEvent, TriggerMode, TriggerTiming};

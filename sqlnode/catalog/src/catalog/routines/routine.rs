@@ -1,10 +1,11 @@
-//! The definition of a function, procedure or aggregate.
+//! The definition of a function, procedure or aggregate. Operators and casts are routines too, which gives them the
+//! same overloading and dependencies.
 
 use std::sync::{Arc, OnceLock};
 
 use rockpool_plpgsql::{Program, Sql};
-use rockpool_types::Type;
 use rockpool_types::func::{RecordFields, Volatility};
+use rockpool_types::{CastContext, Type};
 
 use super::types::{Polymorphism, RoutineType};
 use crate::catalog::StoredExpr;
@@ -65,6 +66,9 @@ pub enum RoutineKind {
     Function,
     Procedure,
     Aggregate,
+    Operator,
+    /// Its parameters are the source type, and the target type as an output.
+    Cast,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,17 +106,48 @@ pub enum RoutineBody {
         is_expression: bool,
         pieces: Vec<(String, u32)>,
     },
-    Aggregate(Aggregate),
+    Aggregate(Box<Aggregate>),
+    Operator(Operator),
+    /// Without a function, the value is converted through its text.
+    Cast(CastContext, Option<SupportFunction>),
+}
+
+/// Only `plain` is ever run. The rest are faster ways to the same result, and are stored for dumps.
+#[derive(Clone, Debug)]
+pub struct Aggregate {
+    pub plain: AggregateMode,
+    /// The moving-aggregate mode, with its inverse transition function.
+    pub moving: Option<(AggregateMode, SupportFunction)>,
+    pub combine: Option<SupportFunction>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Aggregate {
+pub struct AggregateMode {
     pub state: RoutineType,
     pub initial: Option<String>,
     pub transition: SupportFunction,
     pub finish: Option<SupportFunction>,
-    /// Stored only for display.
-    pub combine: Option<SupportFunction>,
+    /// True if the final function also takes a NULL for each input.
+    pub finish_takes_inputs: bool,
+    /// `FINALFUNC_MODIFY`, as its letter in `pg_aggregate`.
+    pub finish_modifies: u8,
+    pub state_bytes: u32,
+}
+
+/// All but the function is stored only for dumps.
+#[derive(Clone, Debug)]
+pub struct Operator {
+    pub function: SupportFunction,
+    pub commutator: Option<String>,
+    pub negator: Option<String>,
+    pub hashes: bool,
+    pub merges: bool,
+}
+
+impl Aggregate {
+    fn modes(&self) -> impl Iterator<Item = &AggregateMode> {
+        self.moving.iter().map(|(mode, _)| mode).chain([&self.plain])
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -138,11 +173,18 @@ pub struct CallTypes {
 }
 
 impl RoutineKind {
+    /// Returns true for the kinds that `pg_proc` lists, which are called by name and have privileges.
+    pub fn is_callable(self) -> bool {
+        !matches!(self, RoutineKind::Operator | RoutineKind::Cast)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             RoutineKind::Function => "function",
             RoutineKind::Procedure => "procedure",
             RoutineKind::Aggregate => "aggregate",
+            RoutineKind::Operator => "operator",
+            RoutineKind::Cast => "cast",
         }
     }
 }
@@ -185,7 +227,7 @@ impl Routine {
         match self.body {
             RoutineBody::Sql(_) | RoutineBody::Standard { .. } => "sql",
             RoutineBody::Plpgsql(_) => "plpgsql",
-            RoutineBody::Aggregate(_) => "internal",
+            RoutineBody::Aggregate(_) | RoutineBody::Operator(_) | RoutineBody::Cast(..) => "internal",
         }
     }
 
@@ -225,22 +267,34 @@ impl Routine {
 
     /// Returns the OIDs of the relations, routines and user-defined types that the definition refers to.
     pub fn dependencies(&self) -> Vec<u32> {
-        let types =
-            self.parameters.iter().map(|it| &it.ty).chain([&self.result]).chain(self.aggregate().map(|it| &it.state));
+        let types = self
+            .parameters
+            .iter()
+            .map(|it| &it.ty)
+            .chain([&self.result])
+            .chain(self.aggregate().into_iter().flat_map(Aggregate::modes).map(|it| &it.state));
         let mut found: Vec<u32> = types.filter_map(|ty| Some(ty.as_sql()?.user_defined()?.oid)).collect();
         found.extend(self.parameters.iter().flat_map(|it| &it.default).flat_map(StoredExpr::dependencies));
-        match &self.body {
-            RoutineBody::Standard { pieces, .. } => {
-                found.extend(pieces.iter().map(|(_, id)| *id).filter(|id| *id != 0))
-            }
-            RoutineBody::Aggregate(Aggregate { transition, finish, combine, .. }) => {
-                let functions = finish.iter().chain(combine).chain([transition]);
-                found.extend(
-                    functions.filter_map(|it| if let SupportFunction::Routine(id) = it { Some(*id) } else { None }),
-                );
-            }
-            RoutineBody::Sql(_) | RoutineBody::Plpgsql(_) => {}
+        if let RoutineBody::Standard { pieces, .. } = &self.body {
+            found.extend(pieces.iter().map(|(_, id)| *id).filter(|id| *id != 0));
         }
+        found.extend(
+            self.support_functions()
+                .into_iter()
+                .filter_map(|it| if let SupportFunction::Routine(id) = it { Some(*id) } else { None }),
+        );
         found
+    }
+
+    pub fn support_functions(&self) -> Vec<&SupportFunction> {
+        match &self.body {
+            RoutineBody::Aggregate(aggregate) => {
+                let of_modes = aggregate.modes().flat_map(|mode| mode.finish.iter().chain([&mode.transition]));
+                of_modes.chain(aggregate.moving.iter().map(|(_, inverse)| inverse)).chain(&aggregate.combine).collect()
+            }
+            RoutineBody::Operator(operator) => vec![&operator.function],
+            RoutineBody::Cast(_, function) => function.iter().collect(),
+            RoutineBody::Sql(_) | RoutineBody::Plpgsql(_) | RoutineBody::Standard { .. } => vec![],
+        }
     }
 }

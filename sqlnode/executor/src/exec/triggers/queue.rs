@@ -16,7 +16,7 @@ use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
 use super::deferred::{defer, fire_deferred_triggers};
 use crate::exec::deferred::is_deferred;
 use crate::exec::eval_row;
-use crate::exec::partitions::{convert_row, find_leaf, route};
+use crate::exec::partitions::{check_bounds, convert_row, find_leaf, route};
 use crate::exec::spool::{QueuedRow, RowQueue};
 
 /// The change of one row. With neither row, it stands for the whole statement.
@@ -254,13 +254,16 @@ impl TriggerQueue {
             let call =
                 TriggerCall { trigger, table, event, old: old.as_deref(), new: new.as_deref(), transition: None };
             let Some(row) = fire(&call, ctx.runtime)? else { return Ok(false) };
+            if event == TriggerEvent::Insert && table.id != change.table.id {
+                check_bounds(table, &row, ctx).map_err(|error| match trigger.table == table.id {
+                    true => error,
+                    false => SqlError::unsupported("moving a row to another partition in a BEFORE INSERT trigger"),
+                })?;
+            }
             if change.new.is_some() {
                 change.new =
                     Some(if table.id == change.table.id { row } else { convert_row((table, &row), change.table) });
             }
-        }
-        if event == TriggerEvent::Insert && change.holder_of(change.new.as_deref(), ctx)?.id != table.id {
-            return Err(SqlError::unsupported("moving a row to another partition in a BEFORE INSERT trigger"));
         }
         Ok(true)
     }

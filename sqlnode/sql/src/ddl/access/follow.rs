@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rockpool_catalog::access::{Authority, Securable};
 use rockpool_catalog::session::SessionInfo;
 use rockpool_catalog::{
-    ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, is_database_oid, is_temporary_schema,
+    ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, RoutineKind, is_database_oid, is_temporary_schema,
 };
 use rockpool_types::{Privileges, Result, Store, Type};
 
@@ -29,8 +29,11 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
             authority.require(&Securable::user_type(ty), Privileges::USAGE)?;
         }
         let Some(was) = old.get(&object.id) else {
-            require_create(&authority, object)?;
-            if !after.collations.contains_key(&object.id) {
+            let kind = after.routines.by_id(object.id).map(|routine| routine.kind);
+            if kind != Some(RoutineKind::Cast) {
+                require_create(&authority, object)?;
+            }
+            if kind.is_none_or(RoutineKind::is_callable) && !after.collations.contains_key(&object.id) {
                 apply_defaults(object, &after, &mut access);
             }
             continue;

@@ -50,7 +50,7 @@ impl<'a> Ddl<'a> {
         {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "grantor must be current user"));
         }
-        let objects = self.resolve_targets(targets)?;
+        let objects = self.resolve_targets(&self.without_redundant_targets(grant, targets))?;
         let grantees = self.manage_grantees(&grant.grantees)?;
         let closes = grant.is_revoke && !grant.option && self.would_keep_open_access(&grantees);
         for object in &objects {

@@ -2,8 +2,8 @@
 
 use rockpool_catalog::access::Securable;
 use rockpool_catalog::{ObjectClass, Relation};
-use rockpool_parser::Targets;
 use rockpool_parser::name::{case_fold_ident, name_parts};
+use rockpool_parser::{Grant, Targets};
 use rockpool_types::{PG_CATALOG, Privileges, Result, SqlError, SqlState, Type};
 use sqlparser::ast::ObjectName;
 
@@ -17,13 +17,47 @@ fn system_object_error() -> SqlError {
 fn is_of_kind(object: &Securable<'_>, kind: &str) -> bool {
     match kind {
         "TABLE" => object.class == ObjectClass::Table,
-        "FUNCTION" => object.class == ObjectClass::Function && object.noun != "procedure",
-        "ROUTINE" => object.class == ObjectClass::Function,
+        "FUNCTION" => matches!(object.noun, "function" | "aggregate"),
+        "ROUTINE" => matches!(object.noun, "function" | "aggregate" | "procedure"),
         _ => object.noun.eq_ignore_ascii_case(kind),
     }
 }
 
+fn is_system_table(parts: &[String]) -> bool {
+    match parts {
+        [.., schema, table] => rockpool_plan::system::find_table(schema, table).is_some(),
+        parts => rockpool_plan::system::find_table(PG_CATALOG, &parts.concat()).is_some(),
+    }
+}
+
 impl<'a> Ddl<'a> {
+    /// Leaves out the built-in objects on which every role already has what is granted. They have no lists to change.
+    pub(super) fn without_redundant_targets(&self, grant: &Grant, targets: &Targets) -> Targets {
+        let grants_only = |privilege: &str| {
+            let mut names = grant.items.iter().map(|(name, _)| name.as_ref().map(case_fold_ident));
+            !grant.is_revoke && !grant.option && names.all(|name| name.as_deref() == Some(privilege))
+        };
+        let is_catalog =
+            |name: &str| self.catalog.schema(name).is_some_and(|it| Securable::schema(it).is_system_catalog());
+        let mut targets = targets.clone();
+        match &mut targets {
+            Targets::Named(kind, names) => names.retain(|name| {
+                let parts = name_parts(name).unwrap_or_default();
+                !match *kind {
+                    "TABLE" => grants_only("select") && is_system_table(&parts),
+                    "SCHEMA" => grants_only("usage") && is_catalog(&parts.join(".")),
+                    "LANGUAGE" => grants_only("usage") && matches!(parts.join(".").as_str(), "sql" | "plpgsql"),
+                    _ => false,
+                }
+            }),
+            Targets::InSchemas("TABLE", schemas) if grants_only("select") => {
+                schemas.retain(|name| !is_catalog(&case_fold_ident(name)))
+            }
+            _ => {}
+        }
+        targets
+    }
+
     pub(super) fn resolve_targets(&self, targets: &Targets) -> Result<Vec<Securable<'a>>> {
         match targets {
             Targets::Named(kind, names) => names.iter().map(|name| self.resolve_target(kind, name)).collect(),
@@ -57,6 +91,13 @@ impl<'a> Ddl<'a> {
         let shown = name_parts(name)?.join(".");
         match kind {
             "SCHEMA" => self.resolve_schema_target(&shown),
+            "LANGUAGE" if matches!(shown.as_str(), "sql" | "plpgsql") => Err(system_object_error()),
+            "LANGUAGE" if matches!(shown.as_str(), "c" | "internal") => {
+                Err(self.wrong_kind_error(name, "trusted language"))
+            }
+            "LANGUAGE" => {
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{shown}\" does not exist")))
+            }
             "DATABASE" => self.catalog.databases.named(&shown).map(Securable::database),
             "TYPE" | "DOMAIN" => self.resolve_type_target(kind, name),
             _ => self.resolve_relation_target(kind, name),
@@ -78,11 +119,7 @@ impl<'a> Ddl<'a> {
     }
 
     fn resolve_relation_target(&self, kind: &str, name: &ObjectName) -> Result<Securable<'a>> {
-        let system_table = match name_parts(name)?.as_slice() {
-            [.., schema, table] => rockpool_plan::system::find_table(schema, table),
-            parts => rockpool_plan::system::find_table(PG_CATALOG, &parts.concat()),
-        };
-        if system_table.is_some() {
+        if is_system_table(&name_parts(name)?) {
             return Err(system_object_error());
         }
         let relation = self.require_relation(name)?;

@@ -22,6 +22,12 @@ impl<'a> Ddl<'a> {
     pub(in crate::ddl) fn run_routine_statement(&mut self, statement: &RoutineStatement) -> Result<&'static str> {
         match statement {
             RoutineStatement::Create(create) => self.create_routine(create),
+            RoutineStatement::CreateCast { is_binary: true, .. } => {
+                Err(SqlError::unsupported("CREATE CAST WITHOUT FUNCTION").with_hint("Use WITH INOUT."))
+            }
+            RoutineStatement::CreateCast { types, function, context, .. } => {
+                self.create_cast(types, function.as_ref(), *context).map(|()| "CREATE CAST")
+            }
             RoutineStatement::Alter(noun, name, change) => {
                 self.alter_routine(self.owned_routine(name, noun.kind)?, change).map(|()| noun.alter)
             }
@@ -35,6 +41,7 @@ impl<'a> Ddl<'a> {
                         Ok(routine) if noun.kind.is_some_and(|kind| kind != routine.kind) => {
                             return Err(wrong_kind_error(routine));
                         }
+                        Ok(cast) if cast.kind == RoutineKind::Cast => going.push(cast.id),
                         Ok(routine) => going
                             .push(self.authority().require_drop(&Securable::routine(routine)).map(|()| routine.id)?),
                         Err(error) => self.skip_if(
@@ -51,8 +58,14 @@ impl<'a> Ddl<'a> {
 
     /// Finds a routine by its name and, if they are given, its parameters. An aggregate counts as a function.
     pub(in crate::ddl) fn require_routine(&self, name: &RoutineName, kind: Option<RoutineKind>) -> Result<&'a Routine> {
+        if kind == Some(RoutineKind::Cast) {
+            return self.controlled_cast(name);
+        }
         let (parts, noun) = (name_parts(&name.name)?, kind.map_or("function", RoutineKind::name));
-        let (mut found, mut shown) = (self.catalog.routines.resolve(&parts, &self.path), parts.join("."));
+        let (mut found, mut shown) = (
+            self.catalog.routines.resolve_as(kind.unwrap_or(RoutineKind::Function), &parts, &self.path),
+            parts.join("."),
+        );
         let is_of_kind = |it: &Routine| {
             kind.is_none_or(|kind| {
                 kind == it.kind || (kind, it.kind) == (RoutineKind::Function, RoutineKind::Aggregate)
@@ -91,6 +104,9 @@ impl<'a> Ddl<'a> {
 
     fn owned_routine(&self, name: &RoutineName, kind: Option<RoutineKind>) -> Result<&'a Routine> {
         let routine = self.require_routine(name, kind)?;
+        if routine.kind == RoutineKind::Cast {
+            return Ok(routine);
+        }
         self.authority().require_owner(&Securable::routine(routine)).map(|()| routine)
     }
 
@@ -102,6 +118,9 @@ impl<'a> Ddl<'a> {
     fn alter_routine(&mut self, old: &Routine, change: &RoutineChange) -> Result<()> {
         let mut routine = old.clone();
         match change {
+            RoutineChange::Rename(_) | RoutineChange::Options(_) if !old.kind.is_callable() => {
+                return Err(wrong_kind_error(old));
+            }
             RoutineChange::Rename(name) => routine.name = validate_new_identifier(name)?,
             RoutineChange::SetSchema(schema) => {
                 let place = [self.destination(&old.schema, schema, [])?, old.name.clone()];

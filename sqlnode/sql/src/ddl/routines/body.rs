@@ -135,6 +135,9 @@ fn check_statements(
             .bind_rows_statement(tree)?
             .0
             .map(|columns| columns.into_iter().map(|it| (it.name, it.ty)).collect::<Vec<_>>());
+        if is_standard && binder.routines.uses_operator_or_cast {
+            return Err(SqlError::unsupported("a user-defined operator or cast in an unquoted function body"));
+        }
         pinned.push(pin_names(&statement, tree, binder));
     }
     let result = Shape::of(&types.result);

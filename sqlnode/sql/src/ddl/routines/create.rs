@@ -1,4 +1,4 @@
-//! Executes CREATE FUNCTION, PROCEDURE and AGGREGATE.
+//! Executes CREATE FUNCTION, PROCEDURE, AGGREGATE and OPERATOR.
 
 use std::mem::discriminant;
 
@@ -12,6 +12,7 @@ use rockpool_parser::name::name_parts;
 use rockpool_parser::{CreateRoutine, ParameterSyntax, RoutineOption, TypeSyntax};
 use rockpool_types::{PG_CATALOG, Result, SqlError, SqlState, Type};
 
+use super::attributes::attribute_name;
 use crate::ddl::Ddl;
 
 /// Maximum number of SET clauses of a routine.
@@ -41,6 +42,7 @@ pub(super) fn check_options(options: &[RoutineOption]) -> Result<()> {
         match option {
             RoutineOption::Unsupported(what) => return Err(SqlError::unsupported(what)),
             RoutineOption::Set(..) | RoutineOption::Reset(_) => {}
+            _ if attribute_name(option).is_some() => {}
             _ if options[..at].iter().all(|other| discriminant(other) != discriminant(option)) => {}
             _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")),
         }
@@ -128,6 +130,7 @@ impl<'a> Ddl<'a> {
         create.options.iter().try_for_each(|option| self.apply_routine_option(&mut routine, option))?;
         match create.kind {
             RoutineKind::Aggregate => self.define_aggregate(&mut routine, &create.options)?,
+            RoutineKind::Operator => self.define_operator(&mut routine, &create.options)?,
             _ => routine.result = self.result_type(&routine, create.result.as_ref())?,
         }
         if let Some(old) = self.routine_with_signature(&routine) {
@@ -138,7 +141,7 @@ impl<'a> Ddl<'a> {
             check_replacement(old, &routine)?;
             (routine.id, routine.owner) = (old.id, old.owner.clone());
         }
-        if create.kind != RoutineKind::Aggregate {
+        if matches!(create.kind, RoutineKind::Function | RoutineKind::Procedure) {
             self.define_body(&mut routine, &create.options)?;
         }
         self.writer.put_routine(&routine)?;
@@ -146,11 +149,13 @@ impl<'a> Ddl<'a> {
             RoutineKind::Function => "CREATE FUNCTION",
             RoutineKind::Procedure => "CREATE PROCEDURE",
             RoutineKind::Aggregate => "CREATE AGGREGATE",
+            RoutineKind::Operator => "CREATE OPERATOR",
+            RoutineKind::Cast => "CREATE CAST",
         })
     }
 
     pub(super) fn routine_with_signature(&self, like: &Routine) -> Option<&'a Routine> {
-        let mut overloads = self.catalog.routines.in_schema(&like.schema, &like.name).into_iter();
+        let mut overloads = self.catalog.routines.in_schema(like.kind, &like.schema, &like.name).into_iter();
         overloads.find(|other| other.input_types().eq(like.input_types())).map(AsRef::as_ref)
     }
 
@@ -161,7 +166,7 @@ impl<'a> Ddl<'a> {
             .map(|ty| ty.as_sql().map(|ty| RoutineType::Sql(ty.base())).unwrap_or(ty))
     }
 
-    fn bind_parameters(&self, written: &[ParameterSyntax], kind: RoutineKind) -> Result<Vec<Parameter>> {
+    pub(super) fn bind_parameters(&self, written: &[ParameterSyntax], kind: RoutineKind) -> Result<Vec<Parameter>> {
         if written.len() > Routine::PARAMETERS_MAX {
             return Err(SqlError::new(
                 SqlState::TOO_MANY_ARGUMENTS,

@@ -2,9 +2,12 @@
 
 mod aggregate;
 mod alter;
+mod attributes;
 mod body;
+mod cast;
 mod create;
 mod dependents;
+mod operator;
 mod trigger;
 
 pub(super) use dependents::find_routine_dependent;
