@@ -192,6 +192,8 @@ pub enum RoutineText {
     },
     TriggerCondition,
     TriggerAction,
+    /// The name of the system table that lists a user-defined routine, operator or cast.
+    SystemTable,
 }
 
 /// A database role and its attributes.

@@ -392,8 +392,10 @@ impl CatalogLookup for NameResolver<'_> {
     }
 
     fn routine_is_visible(&self, oid: u32) -> bool {
-        self.routine(oid)
-            .is_none_or(|routine| self.routines_named(&quote_identifier(&routine.name)).iter().any(|it| it.id == oid))
+        self.routine(oid).is_none_or(|routine| {
+            let (name, path) = (std::slice::from_ref(&routine.name), search_path(self.session));
+            self.catalog.routines.resolve_as(routine.kind, name, &path).iter().any(|it| it.id == oid)
+        })
     }
 
     fn trigger_depth(&self) -> usize {

@@ -66,6 +66,14 @@ impl Definitions<'_> {
                 .catalog
                 .table_trigger_by_id(oid)
                 .and_then(|it| self.render_trigger(it.definition, it.table, pretty)),
+            RoutineText::SystemTable => Some(
+                match routine?.kind {
+                    RoutineKind::Operator => "pg_operator",
+                    RoutineKind::Cast => "pg_cast",
+                    _ => "pg_proc",
+                }
+                .to_owned(),
+            ),
             RoutineText::TriggerCondition => self.render_trigger_condition(trigger?, false),
             RoutineText::TriggerAction => self.render_trigger_action(trigger?),
             _ => None,

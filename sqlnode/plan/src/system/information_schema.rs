@@ -73,7 +73,8 @@ fn views_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> 
         };
         let mut row = vec![text(context.database), text(&table.schema), text(&table.name)];
         row.extend([nullable_text(context.catalog.view_definition(table.id)), text(check)]);
-        row.extend([is_updatable(table), is_updatable(table), false, false, false].map(yes_or_no));
+        row.extend([is_updatable(table), is_updatable(table)].map(yes_or_no));
+        row.extend(super::routines::instead_of_events(catalog, table).map(yes_or_no));
         Some(row)
     };
     Ok(listed_tables(catalog, context).filter_map(row).collect())

@@ -143,7 +143,7 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             // PostgreSQL enforces foreign keys with triggers, so its tools look for foreign keys only on tables that
             // report having triggers.
             has_triggers: !table.foreign_keys.is_empty()
-                || !catalog.routines.triggers_of(table.id).is_empty()
+                || catalog.triggers_on(table.id).next().is_some()
                 || catalog.referencing_foreign_keys(table.id).next().is_some(),
             view: table.view.as_deref(),
             summary: summaries.get(&table.id),
@@ -528,7 +528,7 @@ fn pg_tables(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             table.name.as_str(),
             table.owner.as_str(),
             has_index,
-            !table.foreign_keys.is_empty() || !catalog.routines.triggers_of(table.id).is_empty(),
+            !table.foreign_keys.is_empty() || catalog.triggers_on(table.id).next().is_some(),
         )
     });
     let catalog_tables = SYSTEM_TABLES.iter().filter(|table| table.schema == "pg_catalog");

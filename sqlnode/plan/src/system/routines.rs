@@ -361,3 +361,10 @@ fn triggered_update_columns(catalog: &Catalog, context: &EvalContext<'_>) -> Res
     });
     Ok(rows.collect())
 }
+
+/// Returns whether a view has INSTEAD OF triggers for UPDATE, DELETE and INSERT.
+pub(super) fn instead_of_events(catalog: &Catalog, view: &Table) -> [bool; 3] {
+    [TriggerEvent::Update, TriggerEvent::Delete, TriggerEvent::Insert].map(|event| {
+        catalog.triggers_on(view.id).any(|it| it.timing == TriggerTiming::InsteadOf && it.events.contains(&event))
+    })
+}

@@ -121,3 +121,13 @@ pub(super) fn add_context(error: SqlError, line: &str) -> SqlError {
     };
     error.with_context(context)
 }
+
+impl Request {
+    /// Names the statement in an error's context, unless the error arose while it was bound.
+    pub(super) fn add_context(&self, error: SqlError) -> SqlError {
+        match error.position {
+            Some(_) if error.state.as_str().starts_with("42") => error,
+            _ => add_context(error, &format!("SQL statement \"{:.CONTEXT_BYTES_MAX$}\"", self.sql.text)),
+        }
+    }
+}

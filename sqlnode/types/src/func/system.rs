@@ -133,6 +133,7 @@ fn index_definition(a: &[Value], call: &Call<'_>) -> Result<Value> {
 fn comment(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let catalog = call.context.catalog;
     let oid = int_arg(&a[0]) as u32;
+    let routine_table = catalog.routine_text(oid, crate::context::RoutineText::SystemTable);
     let of = match catalog.schema_name(oid) {
         Some(_) => "pg_namespace",
         None if catalog.collation_name(oid).is_some() => "pg_collation",
@@ -141,7 +142,7 @@ fn comment(a: &[Value], call: &Call<'_>) -> Result<Value> {
         {
             "pg_type"
         }
-        None if catalog.function_name(oid).is_some() => "pg_proc",
+        None if catalog.function_name(oid).is_some() => routine_table.as_deref().unwrap_or("pg_proc"),
         None if catalog.routine_text(oid, crate::context::RoutineText::TriggerAction).is_some() => "pg_trigger",
         None => "pg_class",
     };
@@ -284,7 +285,7 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_type_is_visible", "oid", "bool", type_is_visible).stable(),
     Entry::scalar("pg_function_is_visible", "oid", "bool", super::routine::is_visible).stable(),
     Entry::scalar("pg_opclass_is_visible", "oid", "bool", always_true).stable(),
-    Entry::scalar("pg_operator_is_visible", "oid", "bool", always_true).stable(),
+    Entry::scalar("pg_operator_is_visible", "oid", "bool", super::routine::is_visible).stable(),
     Entry::scalar("pg_collation_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_statistics_obj_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_get_expr", "pg_node_tree oid", "text", expression).stable(),

@@ -269,7 +269,9 @@ impl<'a> Ddl<'a> {
         rockpool_plan::system::check_setting_name(name, &session)?;
         let value = match values {
             Some(values) => join_setting_values(name, values),
-            None if name == "search_path" => join_setting_values(name, &session.search_path),
+            None if name == "search_path" && !session.settings.contains_key(name) => {
+                join_setting_values(name, &session.search_path)
+            }
             None => session.settings.get(name).cloned().unwrap_or_default(),
         };
         session.set_for_routine(name, &value).map(|()| value)

@@ -40,7 +40,8 @@ impl Frame<'_> {
             let goes_on = request.is_dynamic || ((strict || checks_count) && first.is_none());
             first.get_or_insert(row);
             Ok(goes_on)
-        })?;
+        });
+        let completed = completed.map_err(|error| request.add_context(error))?;
         self.row_count = completed.tag.rows();
         let changes_rows = !matches!(completed.tag, CommandTag::Select(_) | CommandTag::Command(_));
         if !request.is_dynamic && (changes_rows || completed.columns.is_some()) {
@@ -71,8 +72,10 @@ impl Frame<'_> {
     }
 
     pub(super) fn perform(&mut self, query: &Arc<Sql>) -> Result<()> {
+        let request = self.request(query);
         self.executor
-            .run(&self.request(query), &mut |_, _| Ok(true))
+            .run(&request, &mut |_, _| Ok(true))
+            .map_err(|error| request.add_context(error))
             .map(|completed| self.set_row_count(completed.tag.rows()))
     }
 
