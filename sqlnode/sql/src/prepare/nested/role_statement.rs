@@ -21,6 +21,9 @@ impl Host<'_, '_> {
         if rockpool_catalog::session::lock_session_state(&session.state).routines.copy_step.is_some() {
             return Err(SqlError::unsupported("changing roles during a COPY"));
         }
+        if state.in_schema_change.get() {
+            return Err(SqlError::unsupported("changing roles during a schema change"));
+        }
         if state.root.session.read_only {
             return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, "cannot write in a read-only transaction"));
         }
