@@ -8,6 +8,7 @@ from .statement import Statement
 
 REFERENCE = Path(__file__).parents[2] / "docs" / "reference"
 ROW_VIOLATIONS = {"21000", "23502", "23503", "23505", "23514", "42501", "44000"}
+INVALID_TIMES = {"22007", "22008", "22015", "22023"}
 
 
 def violates_several(statement: Statement, expected: Answer, actual: Answer) -> bool:
@@ -22,9 +23,15 @@ def refuses_arrays(statement: Statement, _: Answer, actual: Answer) -> bool:
     return statement.feature == "ordered_set_aggregates" and actual.status == "0A000" and "of arrays" in actual.error
 
 
+def rejects_time_differently(statement: Statement, expected: Answer, actual: Answer) -> bool:
+    is_cast = statement.feature == "casts_and_errors" and statement.sql.endswith(("::text::timetz", "::text::interval"))
+    return is_cast and {expected.status, actual.status} <= INVALID_TIMES
+
+
 # An excused statement must leave both servers in the same state, since its case goes on.
 EXCUSES: dict[str, Callable[[Statement, Answer, Answer], bool]] = {
     "If several rows violate different constraints": violates_several,
+    "Text that is no valid `timetz` or `interval`": rejects_time_differently,
     "`FULL JOIN` takes any condition": runs_any_full_join,
     "`mode` and `percentile_disc` of arrays": refuses_arrays,
 }
