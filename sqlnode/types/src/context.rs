@@ -126,6 +126,10 @@ pub trait CatalogLookup {
     fn cursors(&self) -> Vec<CursorInfo> {
         Vec::new()
     }
+    /// Returns the bits of `pg_relation_is_updatable` for a relation, or for its column with this number.
+    fn updatability(&self, _relation: u32, _column: Option<i64>, _with_triggers: bool) -> i32 {
+        0
+    }
     /// Returns what follows PARTITION BY in a table's definition.
     fn partition_key_definition(&self, _table: u32) -> Option<String> {
         None

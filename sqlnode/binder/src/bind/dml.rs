@@ -69,7 +69,7 @@ impl Binder<'_> {
     /// Returns a column's default expression, or NULL if it has none.
     pub fn default_value(&mut self, table: &Table, column: usize) -> Result<Expr> {
         let column = &table.columns[column];
-        if column.hidden && column.generated.is_none() {
+        if column.hidden && column.generated.is_none() && column.ty == Type::Int8 {
             return Ok(Expr::RowId);
         }
         if column.dropped || column.generated.is_some() {
@@ -376,7 +376,12 @@ impl Binder<'_> {
                     let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);
                     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
                 })?;
-                if !table.indexes[found].is_immediately_unique() {
+                if table.indexes[found].is_exclusion() {
+                    if conflict.action != ast::OnConflictAction::DoNothing {
+                        let message = "ON CONFLICT DO UPDATE not supported with exclusion constraints";
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                    }
+                } else if !table.indexes[found].is_immediately_unique() {
                     let message = "ON CONFLICT does not support deferrable unique constraints/exclusion constraints \
                                    as arbiters";
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

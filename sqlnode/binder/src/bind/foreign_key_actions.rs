@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use rockpool_catalog::{Catalog, ReferentialAction, Table};
+use rockpool_catalog::{Catalog, ForeignKey, ReferentialAction, Table};
 use rockpool_plan::{ForeignKeyActions, RowChecks};
 use rockpool_types::Result;
 
@@ -26,8 +26,12 @@ fn events_in_tree(catalog: &Catalog, table: u32) -> Vec<(u32, RowEvent)> {
     }
     let root = |id: u32| catalog.partitions.lineage(id).last();
     let keys = catalog.tables().flat_map(|child| &child.foreign_keys).filter(|key| root(key.parent) == root(table));
-    keys.flat_map(|key| [(key.parent, RowEvent::Removed), (key.parent, RowEvent::Changed(key.parent_columns.clone()))])
-        .collect()
+    keys.flat_map(events_for).collect()
+}
+
+/// Returns the changes to its referenced table that a foreign key reacts to.
+fn events_for(key: &ForeignKey) -> [(u32, RowEvent); 2] {
+    [(key.parent, RowEvent::Removed), (key.parent, RowEvent::Changed(key.parent_columns.clone()))]
 }
 
 impl Binder<'_> {
@@ -39,6 +43,12 @@ impl Binder<'_> {
     ) -> Result<ForeignKeyActions> {
         let (catalog, mut found) = (self.catalog, ForeignKeyActions::default());
         let mut open: Vec<_> = events.into_iter().map(|event| (table.id, event)).collect();
+        if table.is_union() {
+            let members = catalog.table_and_descendants(table.id).into_iter();
+            open.extend(
+                members.flat_map(|it| catalog.referencing_foreign_keys(it.id)).flat_map(|(_, key)| events_for(key)),
+            );
+        }
         let mut seen: BTreeSet<_> = open.iter().cloned().collect();
         while let Some((parent, event)) = open.pop() {
             open.extend(events_in_tree(catalog, parent).into_iter().filter(|event| seen.insert(event.clone())));

@@ -1,5 +1,8 @@
-//! Binds what is particular to partitioned tables: ONLY, `tableoid` and `pg_partition_tree()`.
+//! Binds what is particular to tables with partitions or children: ONLY, `tableoid` and `pg_partition_tree()`.
 
+use std::sync::Arc;
+
+use rockpool_catalog::Table;
 use rockpool_plan::{CompareOp, Expr, Intrinsic, Plan, Position};
 use rockpool_types::{CastContext, Result, SqlError, Type};
 use sqlparser::ast;
@@ -7,16 +10,35 @@ use sqlparser::ast;
 use super::{Binder, Scope, ScopeTable};
 
 impl Binder<'_> {
+    /// Returns the table that a name stands for, which includes its children unless ONLY precedes it.
+    pub(super) fn with_children(&self, table: Arc<Table>, name: &ast::ObjectName) -> Arc<Table> {
+        match self.catalog.has_children(table.id) && !self.source.extracted_clauses().follows_only(name) {
+            true => Arc::new(table.to_union()),
+            false => table,
+        }
+    }
+
+    /// Returns the `tableoid` of a row of a union table, which is part of its key.
+    fn bind_origin_oid(&self, entry: &ScopeTable) -> Option<Expr> {
+        let table = self.catalog.table_by_id(entry.oid?)?;
+        let at = table.columns.len();
+        let origin = entry.marker.as_ref().filter(|key| key.source == Some((table.id, at as i16 + 1)))?;
+        let function = Intrinsic::LeafOid(Arc::new(table.to_union()), vec![at]);
+        Some(Expr::intrinsic(function, vec![origin.to_expr(Position::default())], Type::Oid))
+    }
+
     /// Returns true for `ONLY name` of a partitioned table, which has no rows of its own.
     pub(super) fn excludes_partitions(&self, name: &ast::ObjectName, entry: &ScopeTable) -> bool {
         entry.oid.is_some_and(|id| self.catalog.partitions.is_partitioned(id))
             && self.source.extracted_clauses().follows_only(name)
     }
 
-    /// Returns the `tableoid` of a partitioned table's row, which follows from the row's values.
+    /// Returns the `tableoid` of a row that a descendant may store. A partition follows from the row's values.
     pub(super) fn bind_leaf_oid(&self, entry: &ScopeTable) -> Result<Option<Expr>> {
         let table = entry.oid.filter(|id| self.catalog.partitions.is_partitioned(*id));
-        let Some(table) = table.and_then(|id| self.catalog.table_by_id(id)) else { return Ok(None) };
+        let Some(table) = table.and_then(|id| self.catalog.table_by_id(id)) else {
+            return Ok(self.bind_origin_oid(entry));
+        };
         let columns = self.catalog.routing_columns(table);
         let value = |at: &usize| {
             let column = entry.columns.iter().find(|column| column.source == Some((table.id, *at as i16 + 1)));

@@ -84,11 +84,8 @@ impl Binder<'_> {
         if let Some(bound) = self.bind_transition_table(&parts, alias)? {
             return Ok(bound);
         }
-        let (mut plan, entry) = self.bind_relation(&parts).map_err(|error| error.at(pos))?;
+        let (mut plan, entry) = self.bind_relation(name, &parts).map_err(|error| error.at(pos))?;
         if self.excludes_partitions(name, &entry) {
-            if self.views.defining.is_some() {
-                return Err(SqlError::unsupported("ONLY before a partitioned table in a view").at(pos));
-            }
             plan = plan.with_filter(vec![Expr::boolean(false)]);
         }
         let scope = Scope { tables: vec![self.apply_alias(entry, alias)?] };
@@ -99,7 +96,7 @@ impl Binder<'_> {
         Ok((plan, scope))
     }
 
-    fn bind_relation(&mut self, parts: &[String]) -> Result<(Plan, ScopeTable)> {
+    fn bind_relation(&mut self, name: &ast::ObjectName, parts: &[String]) -> Result<(Plan, ScopeTable)> {
         self.check_database(parts)?;
         if let Some(table) = self.find_system_table(parts) {
             return Ok(self.bind_system_table(table));
@@ -112,6 +109,7 @@ impl Binder<'_> {
                     return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                         .with_hint("Use the REFRESH MATERIALIZED VIEW command."));
                 }
+                let table = self.with_children(table, name);
                 (table.clone(), Plan::Scan(self.full_scan(table)))
             }
             Some(Relation::View(view)) => (view.clone(), self.bind_view_query(&view)?.plan),
@@ -134,7 +132,7 @@ impl Binder<'_> {
         self.note_table_collations(&table, columns.iter().map(|(id, _)| *id));
         Scan {
             alias: table.name.clone(),
-            is_partitioned: self.catalog.partitions.is_partitioned(table.id),
+            is_partitioned: self.catalog.routes_rows(&table),
             pruning: Default::default(),
             table: self.catalog.with_complete_indexes(table),
             columns,

@@ -30,7 +30,9 @@ impl Binder<'_> {
     }
 
     fn bind_ctid(&self, entry: &ScopeTable, oid: u32) -> Result<Expr> {
-        if entry.relation.is_none() || self.views.is_defining() || self.catalog.partitions.is_partitioned(oid) {
+        // The key of a union table holds whole rows, including columns that the role may not read.
+        let has_descendants = self.catalog.partitions.is_partitioned(oid) || self.catalog.has_children(oid);
+        if entry.relation.is_none() || self.views.is_defining() || has_descendants {
             return Err(SqlError::unsupported("the system column ctid in a definition or of this kind of table"));
         }
         self.reads_ctid.set(true);

@@ -43,7 +43,7 @@ impl Binder<'_> {
         Ok(TableLocks { tables: targets.tables, mode, reason })
     }
 
-    /// Adds a table with its partitions, or a view with the relations that it reads.
+    /// Adds a table with its descendants, or a view with the relations that it reads.
     fn add_lock_target(&mut self, table: &Table, only: bool, depth: usize, targets: &mut LockTargets) -> Result<()> {
         if depth > QUERY_DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "views are nested too deeply"));
@@ -51,7 +51,7 @@ impl Binder<'_> {
         let catalog = self.catalog;
         self.record_table_access(table, true);
         self.require_on_relation(&Securable::table(table), targets.privileges);
-        let tree = catalog.partition_tree(table.id).into_iter().map(|member| member.id);
+        let tree = catalog.table_and_descendants(table.id).into_iter().map(|member| member.id);
         targets.tables.extend(tree.filter(|id| !only || *id == table.id));
         let view = table.view.as_ref().filter(|_| table.is_plain_view() && targets.expanded_views.insert(table.id));
         let Some(view) = view else { return Ok(()) };

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use rockpool_catalog::{CheckOption, Relation, Table};
+use rockpool_catalog::{CheckOption, Relation, Table, TriggerEvent};
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_plan::{ColumnId, Expr, Plan, Scan, ViewCheck};
 use rockpool_types::{Privileges, Result, SqlError, SqlState};
@@ -117,13 +117,13 @@ impl Binder<'_> {
         if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
             return Err(SqlError::unsupported("a column alias list on the target table"));
         }
-        let mut target = self.bind_target(name, alias.as_ref().map(|alias| case_fold_ident(&alias.name)))?;
-        target.scan.conditions.extend(self.excludes_partitions(name, &target.entry).then(|| Expr::boolean(false)));
-        Ok(target)
+        self.bind_target(name, alias.as_ref().map(|alias| case_fold_ident(&alias.name)))
     }
 
     pub(super) fn bind_target(&mut self, name: &ast::ObjectName, alias: Option<String>) -> Result<Target> {
         let (table, written) = (self.resolve_modified_relation(name)?, name_parts(name)?);
+        let table =
+            if self.routines.event == Some(TriggerEvent::Insert) { table } else { self.with_children(table, name) };
         let (ids_before, changes) = (self.next_column, Privileges::INSERT | Privileges::UPDATE | Privileges::DELETE);
         let mut target = match &table.view {
             Some(view) if view.materialized => {
@@ -149,6 +149,7 @@ impl Binder<'_> {
                 }
             }
         };
+        target.scan.conditions.extend(self.excludes_partitions(name, &target.entry).then(|| Expr::boolean(false)));
         target.has_barrier |= self.is_barrier_view(&table);
         self.track_target(&table, &mut target.entry, ids_before);
         if let Some(alias) = alias {
@@ -158,10 +159,11 @@ impl Binder<'_> {
         Ok(target)
     }
 
-    /// Returns true if statements can modify a view's rows. The view need not be in the catalog yet.
-    pub fn is_updatable_view(&mut self, view: &Table) -> bool {
-        let target = self.bind_view_target(view, std::slice::from_ref(&view.name));
-        target.is_ok_and(|target| target.entry.columns.iter().any(|column| target.position_of(column.id).is_some()))
+    /// Tells for each column of a view whether statements can write it. The list is empty if they cannot change its rows
+    /// at all. The view need not be in the catalog yet.
+    pub fn updatable_columns(&mut self, view: &Table) -> Vec<bool> {
+        let Ok(target) = self.bind_view_target(view, std::slice::from_ref(&view.name)) else { return vec![] };
+        target.entry.columns.iter().map(|column| target.position_of(column.id).is_some()).collect()
     }
 
     fn bind_instead_target(&mut self, view: &Arc<Table>, written: &[String]) -> Result<Target> {
@@ -257,7 +259,7 @@ fn simple_select(query: &ast::Query) -> Option<(&ast::Select, &ast::ObjectName, 
         && matches!(&select.group_by, GroupByExpr::Expressions(exprs, _) if exprs.is_empty())
         && select.having.is_none();
     match select.from.as_slice() {
-        [ast::TableWithJoins { relation: TableFactor::Table { name, alias, args: None, .. }, joins }]
+        [ast::TableWithJoins { relation: TableFactor::Table { name, alias, args: None, sample: None, .. }, joins }]
             if is_plain && joins.is_empty() =>
         {
             Some((select, name, alias.as_ref()))

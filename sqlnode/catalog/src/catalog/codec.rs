@@ -8,7 +8,7 @@ use super::inverted::{INVERTED_CLASSES, InvertedClassInfo};
 use super::{
     CATALOG_FORMAT_VERSION, Check, ColumnConversion, DEFAULT_OWNER, Deferral, EXTENDED_TABLE_FORMAT, ForeignKey,
     Identity, Index, IndexColumnOptions, JobSession, OnCommit, Reader, ReferentialAction, Schema, Sequence, StoredExpr,
-    Table, TableColumn, TableJob, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, View, Writer,
+    Table, TableColumn, TableJob, Tuning, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, View, Writer,
 };
 
 /// Separates the relations that an expression refers to from its user-defined types. No object has this OID.
@@ -207,7 +207,16 @@ fn write_version_7_fields(w: &mut Writer, table: &Table) {
     for form in table.indexes.iter().flat_map(|index| &index.forms) {
         w.write_optional(InvertedClassInfo::of(form), |w, info| w.write_u32(info.oid));
         w.write_optional(form.collation.as_ref(), |w, id| w.write_u32(*id));
+        w.write_optional(form.exclusion.as_ref(), |w, operator| w.write_text(operator));
     }
+    w.write_count(table.parents.len());
+    table.parents.iter().for_each(|id| w.write_u32(*id));
+    table.columns.iter().flat_map(|column| [column.is_local, column.read_only]).for_each(|flag| w.write_bool(flag));
+    table.checks.iter().flat_map(|check| [check.is_local, check.no_inherit]).for_each(|flag| w.write_bool(flag));
+    table.foreign_keys.iter().for_each(|key| w.write_column_positions(&key.set_on_delete));
+    w.write_optional(table.of_type.as_ref(), |w, id| w.write_u32(*id));
+    table.tuning.write(w);
+    table.indexes.iter().for_each(|index| index.tuning.write(w));
 }
 
 fn read_version_7_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
@@ -224,6 +233,22 @@ fn read_version_7_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
             known.map(|info| info.class).ok_or_else(|| SqlError::corrupted(format!("unknown operator class {oid}")))
         })?;
         form.collation = r.read_optional(Reader::read_u32)?;
+        form.exclusion = r.read_optional(Reader::read_text)?;
+    }
+    table.parents = r.read_list(Reader::read_u32)?;
+    let of_checks = table.checks.iter_mut().flat_map(|check| [&mut check.is_local, &mut check.no_inherit]);
+    for flag in
+        table.columns.iter_mut().flat_map(|column| [&mut column.is_local, &mut column.read_only]).chain(of_checks)
+    {
+        *flag = r.read_bool()?;
+    }
+    for key in &mut table.foreign_keys {
+        key.set_on_delete = r.read_column_positions()?;
+    }
+    table.of_type = r.read_optional(Reader::read_u32)?;
+    table.tuning = Tuning::read(r)?;
+    for index in &mut table.indexes {
+        index.tuning = super::IndexTuning::read(r)?;
     }
     Ok(())
 }
@@ -323,7 +348,7 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
             forms,
             included,
             deferral,
-            nulls_not_distinct: false,
+            ..Index::default()
         })
     })?;
     let foreign_keys = r.read_list(|r| {
@@ -335,6 +360,7 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
         Ok(ForeignKey {
             id,
             match_full,
+            set_on_delete: vec![],
             name,
             columns,
             parent,
@@ -345,9 +371,7 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
             valid: true,
         })
     })?;
-    let checks = r.read_list(|r| {
-        Ok(Check { id: r.read_u32()?, name: r.read_text()?, condition: read_expression(r)?, valid: true })
-    })?;
+    let checks = r.read_list(|r| Ok(Check::new(r.read_u32()?, r.read_text()?, read_expression(r)?, true)))?;
     let mut table = Table {
         id,
         schema,
@@ -360,6 +384,9 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
         job: None,
         view: None,
         on_commit: OnCommit::PreserveRows,
+        parents: vec![],
+        of_type: None,
+        tuning: Tuning::default(),
     };
     if format >= EXTENDED_TABLE_FORMAT {
         for column in &mut table.columns {
@@ -378,7 +405,7 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
     let in_range = |positions: &[usize]| positions.iter().all(|&position| position < table.columns.len());
     let sound = !table.indexes.is_empty()
         && table.indexes.iter().all(|index| in_range(&index.columns) && in_range(&index.included))
-        && table.foreign_keys.iter().all(|key| in_range(&key.columns));
+        && table.foreign_keys.iter().all(|key| in_range(&key.columns) && in_range(&key.set_on_delete));
     if !sound {
         return Err(SqlError::corrupted(format!("table {id} in the catalog refers to columns that it does not have")));
     }

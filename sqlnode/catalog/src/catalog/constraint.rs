@@ -2,9 +2,9 @@
 
 use rockpool_types::codec::InvertedClass;
 
-use super::StoredExpr;
+use super::{IndexTuning, StoredExpr};
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Index {
     /// The index's OID, also used in storage keys.
     pub id: u32,
@@ -28,9 +28,15 @@ pub struct Index {
     pub deferral: Deferral,
     /// True for `NULLS NOT DISTINCT`, under which keys that contain a NULL conflict too.
     pub nulls_not_distinct: bool,
+    pub tuning: IndexTuning,
 }
 
 impl Index {
+    /// Returns true for the index of an exclusion constraint.
+    pub fn is_exclusion(&self) -> bool {
+        self.forms.first().is_some_and(|form| form.exclusion.is_some())
+    }
+
     /// Returns true for a GIN index, which has an entry for each term of a row, and no order.
     pub fn is_inverted(&self) -> bool {
         self.forms.first().is_some_and(|form| form.inverted.is_some())
@@ -63,6 +69,8 @@ pub struct IndexColumnOptions {
     pub nulls_first: bool,
     /// How the column is split into terms. Either all columns of an index have this, or none.
     pub inverted: Option<InvertedClass>,
+    /// The operator of an exclusion constraint. Either all columns of an index have one, or none.
+    pub exclusion: Option<String>,
 }
 
 /// When a constraint is checked.
@@ -103,6 +111,8 @@ pub struct ForeignKey {
     pub parent_columns: Vec<usize>,
     /// The action when a referenced row is deleted.
     pub on_delete: ReferentialAction,
+    /// The columns to which `ON DELETE SET NULL` or `SET DEFAULT` is limited. Empty means all.
+    pub set_on_delete: Vec<usize>,
     /// The action when a referenced key is updated.
     pub on_update: ReferentialAction,
     /// True for `MATCH FULL`, under which a key must have no NULL or only NULLs.
@@ -120,6 +130,15 @@ pub struct Check {
     pub id: u32,
     pub name: String,
     pub condition: StoredExpr,
+    /// False if the table has the check only because it inherits it.
+    pub is_local: bool,
+    pub no_inherit: bool,
     /// False for `NOT VALID`: rows from before the constraint may violate it.
     pub valid: bool,
+}
+
+impl Check {
+    pub fn new(id: u32, name: String, condition: StoredExpr, valid: bool) -> Check {
+        Check { id, name, condition, valid, is_local: true, no_inherit: false }
+    }
 }

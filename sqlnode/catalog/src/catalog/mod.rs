@@ -21,6 +21,7 @@ mod collation;
 mod constraint;
 mod database;
 mod expression;
+mod inheritance;
 mod inverted;
 mod job;
 mod job_progress;
@@ -35,6 +36,7 @@ mod storage;
 mod table;
 mod table_lock;
 mod temporary;
+mod tuning;
 mod type_changes;
 mod types;
 mod user_type;
@@ -83,6 +85,7 @@ pub use table_lock::table_lock_mode;
 pub use table_lock::{TableLocks, mark_table_written};
 use temporary::resolve_schema_name;
 pub use temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary_schema};
+pub use tuning::{IndexTuning, StatisticsObject, Tuning};
 pub use type_changes::TYPES_VERSION_KEY;
 pub use types::is_dangling;
 pub use user_type::{Domain, EnumLabel, TypeDefinition, UserType};
@@ -91,14 +94,9 @@ pub use view::{CheckOption, View, ViewSource};
 /// The first OID for user objects. Lower OIDs are reserved for built-in objects, as in PostgreSQL.
 pub const FIRST_USER_OID: u32 = 16_384;
 pub const PUBLIC_SCHEMA_OID: u32 = 2_200;
-/// The built-in schemas and their OIDs.
-const BUILT_IN_SCHEMAS: &[(&str, u32)] = &[
-    (PG_CATALOG, 11),
-    ("public", PUBLIC_SCHEMA_OID),
-    (INFORMATION_SCHEMA, 13_000),
-    ("meta", 13_100),
-    ("system", 13_101),
-];
+/// The schemas that every database has, and their OIDs.
+const BUILT_IN_SCHEMAS: &[(&str, u32)] =
+    &[(PG_CATALOG, 11), (INFORMATION_SCHEMA, 13_000), ("meta", 13_100), ("system", 13_101)];
 /// The owner of built-in objects, and of those that were stored without one.
 pub const DEFAULT_OWNER: &str = "root";
 /// Maximum number of columns in a table, including dropped ones.
@@ -188,6 +186,8 @@ pub struct Catalog {
     sequences: BTreeMap<u32, Arc<Sequence>>,
     names: BTreeMap<(String, String), Relation>,
     pub partitions: partitions::Partitions,
+    /// The tables that inherit directly from each table, in the order of their OIDs.
+    children: BTreeMap<u32, Vec<u32>>,
     /// The collations that are not built in.
     pub collations: BTreeMap<u32, Collation>,
     pub has_collated_columns: bool,
@@ -214,6 +214,7 @@ impl Catalog {
         catalog.schemas.extend(schemas.into_iter().map(|schema| (schema.name.clone(), schema)));
         for table in tables {
             catalog.has_collated_columns |= table.columns.iter().any(|column| column.collation.is_some());
+            table.parents.iter().for_each(|parent| catalog.children.entry(*parent).or_default().push(table.id));
             let table = Arc::new(table);
             let key = |name: &str| (table.schema.clone(), name.to_string());
             for (at, index) in table.indexes.iter().enumerate() {
@@ -392,18 +393,6 @@ impl Catalog {
         }
         check_identifier_length(&name)?;
         Ok((schema, name))
-    }
-
-    /// Returns the first name that is unused in the schema among `base`, `base1`, `base2`, ...
-    pub fn unused_name(&self, schema: &str, base: &str, taken: &[String]) -> String {
-        let mut name = truncate_name(base, NAME_BYTES_MAX).to_string();
-        let mut number = 0u32;
-        while self.relation(schema, &name).is_some() || taken.contains(&name) {
-            number += 1;
-            let suffix = number.to_string();
-            name = format!("{}{suffix}", truncate_name(base, NAME_BYTES_MAX - suffix.len()));
-        }
-        name
     }
 }
 

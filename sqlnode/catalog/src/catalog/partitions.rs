@@ -235,7 +235,7 @@ impl Catalog {
             return table;
         }
         let mut usable = Table::clone(&table);
-        usable.indexes.retain(|index| index.primary || is_complete(index));
+        usable.indexes.retain(|index| index.id == table.primary_index().id || is_complete(index));
         // The column of row ids, which an incomplete primary key has replaced, identifies the rows again.
         if table.has_primary_key()
             && !is_complete(table.primary_index())

@@ -19,6 +19,7 @@
 //!   01 1b <queue> <number>     event of a deferred trigger, deleted before commit: see exec/triggers/deferred.rs
 //!   01 20, 01 21               statistics of tables and columns: see statistics.rs
 //!   01 28 to 01 2b             databases: see database.rs
+//!   01 30                      exists once the initial schema `public` has been dropped
 //!   01 38 to 01 3b             prepared transactions: see two_phase/mod.rs
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
@@ -45,6 +46,7 @@ pub(super) const TABLE_KEY_TAG: u8 = 2;
 const SEQUENCE_KEY_TAG: u8 = 3;
 const COMMENT_KEY_TAG: u8 = 4;
 const NAME_KEY_TAG: u8 = 5;
+const PUBLIC_DROPPED_KEY: [u8; 2] = [1, 0x30];
 /// The first byte of the keys of rows and index entries.
 pub const ROWS_KEY_TAG: u8 = 3;
 /// The routine name that marks the error of a schema change that must wait for a job.
@@ -123,7 +125,7 @@ pub fn dependency_keys<'a>(
         if !catalog.types.resolved.is_empty() && !table.user_types().is_empty() {
             keys.insert(super::TYPES_VERSION_KEY.to_vec());
         }
-        if catalog.partitions.is_member(table.id) {
+        if catalog.partitions.is_member(table.id) || catalog.has_children(table.id) {
             // Its rows are subject to the definitions of the whole tree, and of whatever references a member.
             return BTreeSet::from([VERSION_KEY.to_vec()]);
         }
@@ -200,9 +202,7 @@ impl Catalog {
         // A snapshot of the past may precede the database.
         let unlisted = || Database { id: version.database, owner: DEFAULT_OWNER.to_owned(), ..Database::default() };
         let database = databases.by_id.get(&version.database).cloned().unwrap_or_else(unlisted);
-        // `public` belongs to the database's owner, unless a stored entry replaces this one.
-        let public = Schema { id: PUBLIC_SCHEMA_OID, name: "public".to_owned(), owner: database.owner.clone() };
-        let (mut schemas, mut tables, mut sequences) = (vec![public], vec![], vec![]);
+        let (mut schemas, mut tables, mut sequences) = (vec![], vec![], vec![]);
         for pair in scan_raw_entries(store)? {
             let (key, bytes) = pair?;
             let id = key[2..].try_into().map_err(|_| SqlError::corrupted("a key of the catalog is damaged"))?;
@@ -213,6 +213,11 @@ impl Catalog {
                 _ => sequences.push(decode_sequence(&convert(Entry::Sequence(id), bytes)?)?),
             }
         }
+        let has_public = store.peek(&PUBLIC_DROPPED_KEY)?.is_none();
+        // `public` belongs to the database's owner, until a change to it is stored.
+        if has_public && schemas.iter().all(|schema| schema.id != PUBLIC_SCHEMA_OID) {
+            schemas.push(Schema { id: PUBLIC_SCHEMA_OID, name: "public".to_owned(), owner: database.owner.clone() });
+        }
         let types = super::types::Types::resolve(super::UserType::read_all(store)?, &mut tables)?;
         let roles_table = find_roles_table(store, &tables)?;
         let mut catalog = Catalog::from_parts(version, next_id, schemas, tables, sequences);
@@ -221,8 +226,10 @@ impl Catalog {
         catalog.collations = super::Collation::read_all(store)?;
         catalog.comments = read_comments(store)?;
         catalog.routines = super::Routines::read(store, &catalog)?;
-        // `pg_dump` expects this comment, and writes a statement for any other.
-        catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
+        if has_public {
+            // `pg_dump` expects this comment, and writes a statement for any other.
+            catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
+        }
         catalog.partitions = super::partitions::Partitions::read(store, &catalog)?;
         catalog.access = super::AccessControl::read(store, &catalog)?;
         Ok(catalog)
@@ -303,6 +310,9 @@ impl<'a> CatalogWriter<'a> {
     }
 
     pub fn put_schema(&mut self, schema: &Schema) -> Result<()> {
+        if schema.id == PUBLIC_SCHEMA_OID && schema.name != "public" {
+            self.version_7_feature = Some("renaming the schema public");
+        }
         Ok(self.store.put(object_key(SCHEMA_KEY_TAG, schema.id), encode_schema(schema))?)
     }
 
@@ -340,6 +350,10 @@ impl<'a> CatalogWriter<'a> {
     }
 
     pub fn drop_schema(&mut self, id: u32) -> Result<()> {
+        if id == PUBLIC_SCHEMA_OID {
+            self.version_7_feature = Some("dropping the schema public");
+            self.store.put(PUBLIC_DROPPED_KEY.to_vec(), Vec::new())?;
+        }
         self.drop_comments(id)?;
         Ok(self.store.delete(object_key(SCHEMA_KEY_TAG, id))?)
     }

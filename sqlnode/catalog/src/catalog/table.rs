@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 
-use super::{Check, ForeignKey, Index, OnCommit, StoredExpr, TableJob, View};
+use super::{Check, ForeignKey, Index, OnCommit, StoredExpr, TableJob, Tuning, View};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableColumn {
@@ -26,6 +26,10 @@ pub struct TableColumn {
     pub dropped: bool,
     /// True if queries can't see the column: the row id of a table without a primary key, or an indexed expression.
     pub hidden: bool,
+    /// False if the table has the column only because it inherits it.
+    pub is_local: bool,
+    /// True for a computed column of a view whose rows can be changed.
+    pub read_only: bool,
 }
 
 impl TableColumn {
@@ -47,6 +51,8 @@ impl TableColumn {
             generated: None,
             dropped: false,
             hidden: false,
+            is_local: true,
+            read_only: false,
         }
     }
 }
@@ -79,6 +85,11 @@ pub struct Table {
     /// Set for a materialized view, and for a plain view, whose entry is that of a table without rows.
     pub view: Option<Arc<View>>,
     pub on_commit: OnCommit,
+    /// The OIDs of the tables that this one inherits from, in order. A partition has none.
+    pub parents: Vec<u32>,
+    /// The OID of the composite type from which a typed table has its columns.
+    pub of_type: Option<u32>,
+    pub tuning: Tuning,
 }
 
 impl Table {
@@ -120,6 +131,14 @@ impl Table {
             ),
             (self.indexes.iter().any(Index::is_inverted), "a GIN index"),
             (self.declared_collations().next().is_some(), "a collation"),
+            (!self.parents.is_empty() || self.checks.iter().any(|check| check.no_inherit), "inheritance"),
+            (self.indexes.iter().any(|index| index.tuning != Default::default()), "an index option"),
+            (self.columns.iter().any(|column| column.read_only), "a partly updatable view"),
+            (self.of_type.is_some(), "a typed table"),
+            (self.tuning != Tuning::default(), "a statistics object"),
+            (self.indexes.iter().skip(1).any(|index| index.primary), "a deferrable primary key"),
+            (self.indexes.iter().any(Index::is_exclusion), "an exclusion constraint"),
+            (self.foreign_keys.iter().any(|key| !key.set_on_delete.is_empty()), "a column list after ON DELETE"),
         ];
         let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
         own.or_else(|| self.job.as_ref()?.target.version_7_feature())
@@ -151,7 +170,12 @@ impl Table {
         self.columns.iter().enumerate().filter(|(_, column)| !column.dropped && !column.hidden)
     }
 
-    /// Returns true if the table has a declared primary key rather than a hidden row id.
+    /// Returns the index of the PRIMARY KEY constraint, which is a secondary one if the key is deferrable.
+    pub fn primary_key_constraint(&self) -> Option<&Index> {
+        self.indexes.iter().find(|index| index.primary && index.constraint)
+    }
+
+    /// Returns true if rows are stored under a declared primary key rather than a hidden row id.
     pub fn has_primary_key(&self) -> bool {
         !self.is_plain_view() && self.primary_index().columns.iter().all(|&column| !self.columns[column].hidden)
     }

@@ -127,7 +127,7 @@ impl UserType {
                 default: r.read_optional(read_expression)?,
                 checks: r.read_list(|r| {
                     let (id, name) = (r.read_u32()?, r.read_text()?);
-                    Ok(Check { id, name, condition: read_expression(r)?, valid: r.read_bool()? })
+                    Ok(Check::new(id, name, read_expression(r)?, r.read_bool()?))
                 })?,
             }),
             b'c' => TypeDefinition::Composite(r.read_list(|r| {

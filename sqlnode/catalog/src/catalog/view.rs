@@ -6,10 +6,11 @@
 use rockpool_types::{Result, SqlError, Type};
 
 use super::bytes::{Reader, Writer};
+use super::{Catalog, TriggerEvent};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct View {
-    /// The query as it was written. Read it through [`Catalog::view_query`](super::Catalog::view_query).
+    /// The query as it was written. Read it through [`Catalog::view_query`].
     pub query: String,
     /// The names that the query gives its result columns, which may differ from those of the view.
     pub names: Vec<String>,
@@ -142,5 +143,27 @@ impl View {
             materialized: r.read_bool()?,
             populated: r.read_bool()?,
         })
+    }
+}
+
+impl Catalog {
+    /// Returns the sum of 4 if UPDATE, 8 if INSERT and 16 if DELETE works on a relation, or on the column with this number.
+    pub fn updatability(&self, relation: u32, column: Option<i64>, with_triggers: bool) -> i32 {
+        let Some(table) = self.table_by_id(relation).filter(|_| column.is_none_or(|number| number > 0)) else {
+            return 0;
+        };
+        let is_updatable = table.view.as_ref().is_none_or(|view| view.updatable);
+        let writes = is_updatable
+            && (1..)
+                .zip(&table.columns)
+                .any(|(number, it)| !it.read_only && column.is_none_or(|wanted| wanted == number));
+        let deletes = is_updatable || table.columns.iter().any(|it| it.read_only);
+        let has_trigger = |event: &TriggerEvent| {
+            with_triggers
+                && self.routines.triggers_of(relation).iter().any(|it| it.per_row && it.events.contains(event))
+        };
+        let events =
+            [(TriggerEvent::Update, 4, writes), (TriggerEvent::Insert, 8, writes), (TriggerEvent::Delete, 16, deletes)];
+        events.iter().filter(|(event, _, works)| *works || has_trigger(event)).map(|(_, bit, _)| bit).sum()
     }
 }

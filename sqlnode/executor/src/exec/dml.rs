@@ -135,6 +135,13 @@ pub(super) fn find_unique_conflict(
     let suffix = encode_primary_key_columns(table, row)?;
     for (at, index) in table.indexes.iter().enumerate() {
         let asked = only.is_empty() || only.contains(&at);
+        if asked
+            && index.is_exclusion()
+            && belongs_in_index(checks, at, row, ctx)?
+            && let Some((found, _)) = super::exclusion::find_conflict(table, index, row, ctx)?
+        {
+            return Ok(Some((at, found)));
+        }
         if !asked || !index.is_immediately_unique() || !belongs_in_index(checks, at, row, ctx)? {
             continue;
         }
@@ -176,6 +183,9 @@ pub(super) fn put_row(
             continue;
         }
         let (key, exclusive) = index_entry_key(table, index, row, &suffix)?;
+        if index.is_exclusion() {
+            super::exclusion::check_exclusion(table, index, row, &ctx)?;
+        }
         if let Some(reason) = claim.filter(|_| exclusive && (at > 0 || table.has_primary_key())) {
             ctx.store.lock(&key, RowLockStrength::Claim, reason)?;
         }
@@ -215,9 +225,9 @@ pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row, runtim
 }
 
 /// Returns true if only a change of its key columns can make a row need another row's index entry. That does not hold
-/// for a partial or deferrable unique index, or one that is being built.
+/// for a partial or deferrable unique index, one that is being built, or an exclusion constraint.
 pub(super) fn only_keys_compete(table: &Table) -> bool {
-    let mut unique_indexes = table.indexes.iter().filter(|index| index.unique);
+    let mut unique_indexes = table.indexes.iter().filter(|index| index.unique || index.is_exclusion());
     table.job.is_none() && unique_indexes.all(|index| index.is_immediately_unique() && index.predicate.is_none())
 }
 
@@ -533,7 +543,7 @@ pub(super) fn write_updates(
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
 ) -> Result<()> {
-    if runtime.catalog.partitions.is_partitioned(table.id) {
+    if runtime.catalog.routes_rows(table) {
         return partitions::write_updates_to_leaves(table, changes, foreign, store, runtime);
     }
     let (mut moving, may_stay) = (RowQueue::default(), only_keys_compete(table));

@@ -14,12 +14,11 @@ use rockpool_catalog::{
 };
 use rockpool_plan::ForeignKeyActions;
 use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
-use rockpool_types::{
-    Direction, LockReason, Result, RowLockStatus, RowLockStrength, SqlError, SqlState, Store, Type, Value,
-};
+use rockpool_types::{Direction, LockReason, Result, RowLockStatus, RowLockStrength, SqlError, SqlState, Store, Value};
 
 use super::deferred;
 use super::dml::{compute_generated, format_key, remove_row, replace_row};
+use super::key_types::{cast_to_key_type, fit_to_column};
 use super::lock::lock_for_change;
 use super::partitions::{TableRow, convert_row, leaf_for_columns, route, route_update};
 use super::spool::{QueuedRow, RowQueue};
@@ -280,6 +279,9 @@ impl<'a> ForeignChecks<'a> {
                     let mut changed = row.clone();
                     for (at, &column) in key.columns.iter().enumerate() {
                         changed[column] = match (action, new) {
+                            (_, None) if !key.set_on_delete.is_empty() && !key.set_on_delete.contains(&column) => {
+                                continue;
+                            }
                             (ReferentialAction::Cascade, Some(new)) => new[key.parent_columns[at]].clone(),
                             (ReferentialAction::SetDefault, _) => match referrer.defaults.get(&column) {
                                 Some(default) => super::eval_constant(default, &Context::new(&*store, runtime))?,
@@ -301,6 +303,9 @@ impl<'a> ForeignChecks<'a> {
                         continue;
                     };
                     compute_generated(&referrer.checks, &mut changed, &Context::new(&*store, runtime))?;
+                    if super::partitions::move_referencing_row(key, child, (&row, &changed), self, store, runtime)? {
+                        continue;
+                    }
                     replace_row(store, child, &referrer.checks, &row, &changed, runtime)?;
                     change.new = Some(changed);
                     self.triggers.after_row(&change, &Context::new(&*store, runtime))?;
@@ -411,18 +416,6 @@ pub(super) fn parent_row_exists(
     Ok(true)
 }
 
-/// Converts an integer to the width of the column being searched, since key encoding depends on the type. Returns
-/// `None` if it is out of range, so that no row can match.
-pub(super) fn cast_to_key_type(value: &Value, ty: &Type) -> Option<Value> {
-    let (Value::Int2(_) | Value::Int4(_) | Value::Int8(_)) = value else { return Some(value.clone()) };
-    let number = value.as_i64()?;
-    match ty.without_domain() {
-        Type::Int2 => i16::try_from(number).ok().map(Value::Int2),
-        Type::Int4 => i32::try_from(number).ok().map(Value::Int4),
-        _ => Some(Value::Int8(number)),
-    }
-}
-
 /// Finds a row with these values in these columns.
 pub(super) fn first_referencing_row(
     table: &Table,
@@ -492,12 +485,4 @@ fn visit_referencing_rows(
         }
     }
     Ok(())
-}
-
-/// Converts the value that an action assigns, since the referenced column may be wider, and checks its domain.
-fn fit_to_column(value: &mut Value, ty: &Type, ctx: &Context<'_>) -> Result<()> {
-    if let base @ (Type::Int2 | Type::Int4 | Type::Int8 | Type::Varchar(Some(_))) = ty.without_domain() {
-        *value = rockpool_types::cast(value, base, base, rockpool_types::CastContext::Assignment, &ctx.eval)?;
-    }
-    super::check_domains(value, ty, ctx)
 }

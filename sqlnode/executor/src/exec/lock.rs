@@ -23,7 +23,7 @@ pub(super) fn lock_source_rows(
             continue;
         }
         let mut key = index_prefix(table.id, table.primary_index().id);
-        match ctx.runtime.catalog.partitions.is_partitioned(table.id) {
+        match ctx.runtime.catalog.routes_rows(table) {
             true => key = super::partitions::stored_key(table, &parts, ctx.store, ctx.runtime)?,
             false => parts.iter().try_for_each(|part| encode_key(part, KeyOrder::ASCENDING, &mut key))?,
         }

@@ -1,4 +1,4 @@
-//! Collects the conditions by which the scan of a partitioned table can skip partitions.
+//! Collects the conditions by which a scan can skip partitions, or use the indexes of inheriting tables.
 
 use rockpool_plan::env::Runtime;
 use rockpool_plan::{Access, ColumnId, KeyPart, KeyShape, Plan, Pruning, Scan};
@@ -8,9 +8,13 @@ use super::sargable::ConstraintExtractor;
 pub(super) fn plan_pruning(mut plan: Plan, runtime: &Runtime<'_>) -> Plan {
     super::for_each_operator(&mut plan, &mut |plan| {
         if let Plan::Scan(scan) = plan
-            && runtime.catalog.partitions.is_partitioned(scan.table.id)
+            && scan.is_partitioned
         {
-            scan.pruning = pruning_for(scan, runtime.catalog.routing_columns(&scan.table));
+            let columns = match scan.table.is_union() {
+                true => runtime.catalog.leading_index_columns(&scan.table),
+                false => runtime.catalog.routing_columns(&scan.table),
+            };
+            scan.pruning = pruning_for(scan, columns);
         }
     });
     plan

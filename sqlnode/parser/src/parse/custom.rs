@@ -54,7 +54,6 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP PUBLICATION",
     "DROP RULE",
     "DROP SERVER",
-    "DROP STATISTICS",
     "DROP SUBSCRIPTION",
     "DROP TABLESPACE",
     "DROP TEXT SEARCH",
@@ -106,6 +105,9 @@ pub(super) fn parse_custom_statement(
     parser: &mut Parser<'_>,
 ) -> Result<Option<(SyntaxTree, StatementKind)>, ParserError> {
     let definition = match peek_word_uppercase(parser, 0).as_str() {
+        "CREATE" | "ALTER" | "DROP" if peek_word_uppercase(parser, 1) == "STATISTICS" => {
+            Some(SyntaxTree::Alter(super::statistics::parse_statistics_statement(parser)?))
+        }
         "ALTER" => parse_alter(parser)?.map(SyntaxTree::Alter),
         "CREATE" => parse_create_view(parser)?.map(SyntaxTree::CreateView),
         "REFRESH" => parse_refresh(parser)?.map(SyntaxTree::Refresh),

@@ -23,6 +23,7 @@ pub enum ObjectKind {
     Sequence,
     Index,
     Schema,
+    Statistics,
 }
 
 const ALTER_TAGS: [(ObjectKind, &str); 6] = [
@@ -51,11 +52,23 @@ pub enum AlterAction {
     Owner(ast::Owner),
     /// `SET (name = value, ...)` or `RESET (name, ...)`.
     Options(Vec<RelationOption>),
-    /// A clause about physical storage, which has no effect. It may name a column or an index that must exist.
-    Storage {
-        column: Option<Ident>,
-        index: Option<Ident>,
-    },
+    /// A clause about physical storage, which has no effect. It may name a column that must exist.
+    Storage(Option<Ident>),
+    /// `CLUSTER ON index`, or `SET WITHOUT CLUSTER`.
+    Cluster(Option<Ident>),
+    /// The code in `pg_class.relreplident` unless it is the default, and the index if one is named.
+    ReplicaIdentity(Option<u8>, Option<Ident>),
+    /// `SET STORAGE` or `SET COMPRESSION` with a method that needs a type of variable length.
+    Compressed(Ident),
+    /// `SET STATISTICS`, with the name or number of the column, if any.
+    StatisticsTarget(Option<Ident>, String),
+    Statistics(super::StatisticsChange),
+    Unlogged(bool),
+    Tablespace(Ident),
+    Inherit(ObjectName),
+    NoInherit(ObjectName),
+    /// `OF type`, or `NOT OF`.
+    OfType(Option<ObjectName>),
     Identity(Ident, IdentityChange),
     DropExpression {
         column: Ident,
@@ -67,6 +80,16 @@ pub enum AlterAction {
     Deferral(Ident, ast::ConstraintCharacteristics),
     Sequence(Vec<SequenceOption>),
     Table(Box<ast::AlterTableOperation>),
+}
+
+impl AlterAction {
+    /// Returns the action if it is one that `sqlparser` has parsed.
+    pub fn operation(&self) -> Option<&ast::AlterTableOperation> {
+        match self {
+            AlterAction::Table(operation) => Some(operation),
+            _ => None,
+        }
+    }
 }
 
 /// An option's name in lower case, and its value unless the option is reset.
@@ -136,39 +159,29 @@ pub(super) fn parse_alter(parser: &mut Parser<'_>) -> Parsed<Option<Alter>> {
     } else if let Some((partition, change)) = parse_partition_change(parser, kind == ObjectKind::Index)? {
         vec![AlterAction::Partition(partition, change)]
     } else {
-        parser.parse_comma_separated(|parser| parse_alter_action(parser, kind))?
+        in_execution_order(parser.parse_comma_separated(|parser| parse_alter_action(parser, kind))?)
     };
     Ok(Some(Alter { kind, tag, if_exists, name, actions }))
 }
 
 fn parse_alter_action(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<AlterAction> {
-    const WITHOUT_EFFECT: [&str; 9] = [
-        "SET LOGGED",
-        "SET UNLOGGED",
-        "SET WITHOUT CLUSTER",
-        "SET WITHOUT OIDS",
-        "SET TABLESPACE PG_DEFAULT",
-        "SET ACCESS METHOD HEAP",
-        "REPLICA IDENTITY DEFAULT",
-        "REPLICA IDENTITY FULL",
-        "REPLICA IDENTITY NOTHING",
-    ];
     if take_words(parser, "OWNER TO") {
         return parser.parse_owner().map(AlterAction::Owner);
     }
     if kind == ObjectKind::Schema {
         return unexpected(parser, "RENAME TO or OWNER TO");
     }
-    if take_any(parser, &WITHOUT_EFFECT) {
-        return Ok(AlterAction::Storage { column: None, index: None });
+    if take_any(parser, &["SET WITHOUT OIDS", "SET ACCESS METHOD HEAP"]) {
+        return Ok(AlterAction::Storage(None));
+    }
+    if let Some(action) = parse_table_property(parser)? {
+        return Ok(action);
     }
     if kind == ObjectKind::Sequence {
         let options = parse_sequence_options(parser)?;
         return if options.is_empty() { unexpected(parser, "an option") } else { Ok(AlterAction::Sequence(options)) };
     }
-    if take_any(parser, &["CLUSTER ON", "REPLICA IDENTITY USING INDEX"]) {
-        return Ok(AlterAction::Storage { column: None, index: Some(parser.parse_identifier()?) });
-    }
+
     if let Some(options) = parse_option_change(parser)? {
         return Ok(AlterAction::Options(options));
     }
@@ -178,15 +191,18 @@ fn parse_alter_action(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<Alter
     }
     let start = parser.index();
     if take_any(parser, &["ALTER COLUMN", "ALTER"]) {
-        let column = parser.parse_identifier()?;
+        let column = match kind == ObjectKind::Index && matches!(parser.peek_token_ref().token, Token::Number(..)) {
+            true => Ident::new(parser.next_token().to_string()),
+            false => parser.parse_identifier()?,
+        };
         if let Some(change) = parse_identity_change(parser)? {
             return Ok(AlterAction::Identity(column, change));
         }
         if take_words(parser, "DROP EXPRESSION") {
             return Ok(AlterAction::DropExpression { column, if_exists: take_words(parser, "IF EXISTS") });
         }
-        if parse_column_storage(parser)? {
-            return Ok(AlterAction::Storage { column: Some(column), index: None });
+        if let Some(action) = parse_column_storage(parser, column)? {
+            return Ok(action);
         }
         (start..parser.index()).for_each(|_| parser.prev_token());
     }
@@ -214,15 +230,67 @@ pub fn collate_and_using(using: Option<&ast::Expr>) -> (Option<&ast::ObjectName>
     (None, using)
 }
 
-/// Consumes a clause about a column's storage or statistics, if one comes next.
-fn parse_column_storage(parser: &mut Parser<'_>) -> Parsed<bool> {
-    let choices: &[&str] = match () {
-        () if take_words(parser, "SET STORAGE") => &["PLAIN", "EXTERNAL", "EXTENDED", "MAIN"],
-        () if take_words(parser, "SET COMPRESSION") => &["PGLZ", "LZ4", "DEFAULT"],
-        () if take_words(parser, "SET STATISTICS") => return parser.parse_number().map(|_| true),
-        () => return Ok(parse_option_change(parser)?.is_some()),
+/// Parses a clause about a column's storage or statistics, if one comes next.
+fn parse_column_storage(parser: &mut Parser<'_>, column: Ident) -> Parsed<Option<AlterAction>> {
+    const COMPRESSED: [&str; 5] = [
+        "SET STORAGE EXTERNAL",
+        "SET STORAGE EXTENDED",
+        "SET STORAGE MAIN",
+        "SET COMPRESSION PGLZ",
+        "SET COMPRESSION LZ4",
+    ];
+    if take_words(parser, "SET STATISTICS") {
+        return Ok(Some(AlterAction::StatisticsTarget(Some(column), parser.parse_number()?.to_string())));
+    }
+    if take_any(parser, &COMPRESSED) {
+        return Ok(Some(AlterAction::Compressed(column)));
+    }
+    let found =
+        take_any(parser, &["SET STORAGE PLAIN", "SET COMPRESSION DEFAULT"]) || parse_option_change(parser)?.is_some();
+    Ok(found.then_some(AlterAction::Storage(Some(column))))
+}
+
+fn parse_table_property(parser: &mut Parser<'_>) -> Parsed<Option<AlterAction>> {
+    Ok(Some(match () {
+        () if take_words(parser, "SET LOGGED") => AlterAction::Unlogged(false),
+        () if take_words(parser, "SET UNLOGGED") => AlterAction::Unlogged(true),
+        () if take_words(parser, "SET TABLESPACE") => AlterAction::Tablespace(parser.parse_identifier()?),
+        () if take_words(parser, "CLUSTER ON") => AlterAction::Cluster(Some(parser.parse_identifier()?)),
+        () if take_words(parser, "SET WITHOUT CLUSTER") => AlterAction::Cluster(None),
+        () if take_words(parser, "REPLICA IDENTITY DEFAULT") => AlterAction::ReplicaIdentity(None, None),
+        () if take_words(parser, "REPLICA IDENTITY FULL") => AlterAction::ReplicaIdentity(Some(b'f'), None),
+        () if take_words(parser, "REPLICA IDENTITY NOTHING") => AlterAction::ReplicaIdentity(Some(b'n'), None),
+        () if take_words(parser, "REPLICA IDENTITY USING INDEX") => {
+            AlterAction::ReplicaIdentity(Some(b'i'), Some(parser.parse_identifier()?))
+        }
+        () if take_words(parser, "INHERIT") => AlterAction::Inherit(parser.parse_object_name(false)?),
+        () if take_words(parser, "NO INHERIT") => AlterAction::NoInherit(parser.parse_object_name(false)?),
+        () if take_words(parser, "OF") => AlterAction::OfType(Some(parser.parse_object_name(false)?)),
+        () if take_words(parser, "NOT OF") => AlterAction::OfType(None),
+        () => return Ok(None),
+    }))
+}
+
+/// Moves new constraints after the changes to columns, as PostgreSQL does, and what relies on them further back.
+fn in_execution_order(mut actions: Vec<AlterAction>) -> Vec<AlterAction> {
+    use ast::AlterTableOperation as Op;
+    // A new column's foreign key may rely on a key that is written before it.
+    let adds_reference = |action: &AlterAction| match action.operation() {
+        Some(Op::AddColumn { column_def, .. }) => {
+            column_def.options.iter().any(|it| matches!(it.option, ast::ColumnOption::ForeignKey(_)))
+        }
+        _ => false,
     };
-    if take_any(parser, choices) { Ok(true) } else { unexpected(parser, "a storage method") }
+    if !actions.iter().any(adds_reference) {
+        actions.sort_by_key(|action| match (action, action.operation()) {
+            (_, Some(Op::AddConstraint { constraint: ast::TableConstraint::ForeignKey(_), .. })) => 2,
+            (_, Some(Op::AddConstraint { .. })) => 1,
+            (AlterAction::DropExpression { .. } | AlterAction::Identity(_, IdentityChange::Drop { .. }), _) => 0,
+            (_, Some(Op::ValidateConstraint { .. } | Op::RenameConstraint { .. }) | None) => 3,
+            _ => 0,
+        });
+    }
+    actions
 }
 
 fn parse_option_change(parser: &mut Parser<'_>) -> Parsed<Option<Vec<RelationOption>>> {

@@ -29,7 +29,9 @@ mod routine;
 mod schema_elements;
 mod session_forms;
 mod size_estimate;
+mod statistics;
 mod system_time;
+mod table_clauses;
 mod trigger;
 mod user_type;
 mod value_syntax;
@@ -65,6 +67,8 @@ use sqlparser::ast;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
+pub use statistics::StatisticsChange;
+pub use table_clauses::{referenced_table_and_set_columns, type_of_typed_table};
 pub use trigger::{CreateTrigger, TriggerAction, TriggerStatement};
 pub use user_type::{AttributeChange, DomainChange, EnumChange, TypeAction, TypeStatement};
 

@@ -72,8 +72,6 @@ impl ExtractedClauses {
     }
 }
 
-/// Unsupported clauses of ALTER statements.
-const UNSUPPORTED_ALTER_CLAUSES: [&str; 1] = ["NO INHERIT"];
 const UNSUPPORTED_CLAUSES: [&str; 1] = ["CURRENT OF"];
 
 struct Rewriter<'a> {
@@ -101,6 +99,7 @@ pub(super) fn rewrite_tokens(
 ) -> Result<(Vec<TokenWithSpan>, ExtractedClauses)> {
     let (tables, tokens) = {
         let written = super::schema_elements::separate_elements(strip_whitespace(tokens));
+        let written = super::table_clauses::respell_table_clauses(written);
         (clauses::TableClauses::new(&written), respell(&written))
     };
     let mut rewriter = Rewriter {
@@ -422,15 +421,9 @@ impl Rewriter<'_> {
 
     /// Returns the name of the unsupported clause that starts at this token, if any.
     fn unsupported_clause(&self, at: usize) -> Option<&'static str> {
-        let first = self.keyword_at(self.begins);
         let words =
             |name: &str| name.split(' ').enumerate().all(|(behind, word)| self.is_word_named(at + behind, word));
-        let found = match () {
-            () if at == self.begins => None,
-            () if first == Keyword::ALTER => UNSUPPORTED_ALTER_CLAUSES.iter().find(|name| words(name)),
-            () => UNSUPPORTED_CLAUSES.iter().find(|name| words(name)),
-        };
-        found.copied()
+        UNSUPPORTED_CLAUSES.into_iter().find(|name| at != self.begins && words(name))
     }
 
     /// Extracts `OVERRIDING SYSTEM VALUE` or `OVERRIDING USER VALUE`.

@@ -23,13 +23,20 @@ pub enum TypeAction {
     CreateEnum(Vec<String>),
     CreateComposite(Vec<AttributeChange>),
     CreateDomain(DataType, Vec<DomainChange>),
-    Drop { if_exists: bool, cascade: bool },
-    Comment { constraint: Option<Ident>, text: Option<String> },
+    Drop {
+        if_exists: bool,
+        cascade: bool,
+    },
+    Comment {
+        constraint: Option<Ident>,
+        text: Option<String>,
+    },
     Rename(Ident),
     SetSchema(Ident),
     Owner(ast::Owner),
     Enum(EnumChange),
-    Attributes(Vec<AttributeChange>),
+    /// Each change, and whether CASCADE passes it on to typed tables.
+    Attributes(Vec<(AttributeChange, bool)>),
     Domain(DomainChange),
     Unsupported(&'static str),
 }
@@ -213,12 +220,14 @@ fn parse_alter(parser: &mut Parser<'_>, is_domain: bool) -> Parsed<TypeAction> {
             TypeAction::Enum(EnumChange::Rename(old, new))
         }
         () if take_words(parser, "SET") => skip_unsupported(parser, "ALTER TYPE ... SET"),
-        () => TypeAction::Attributes(parser.parse_comma_separated(parse_attribute_change)?),
+        () => TypeAction::Attributes(
+            parser.parse_comma_separated(|parser| Ok((parse_attribute_change(parser)?, parse_cascade(parser))))?,
+        ),
     })
 }
 
 fn parse_attribute_change(parser: &mut Parser<'_>) -> Parsed<AttributeChange> {
-    let change = match () {
+    Ok(match () {
         () if take_words(parser, "ADD ATTRIBUTE") => parse_attribute(parser)?,
         () if take_words(parser, "DROP ATTRIBUTE") => {
             AttributeChange::Drop { if_exists: take_words(parser, "IF EXISTS"), name: parser.parse_identifier()? }
@@ -235,10 +244,7 @@ fn parse_attribute_change(parser: &mut Parser<'_>) -> Parsed<AttributeChange> {
             AttributeChange::Retype(name, parser.parse_data_type()?, parse_collation(parser)?)
         }
         () => return unexpected(parser, "an action of ALTER TYPE"),
-    };
-    // CASCADE would pass the change on to typed tables, which do not exist here.
-    parse_cascade(parser);
-    Ok(change)
+    })
 }
 
 fn parse_domain_change(parser: &mut Parser<'_>) -> Parsed<DomainChange> {

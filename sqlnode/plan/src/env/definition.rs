@@ -41,6 +41,15 @@ fn render_include_clause(table: &Table, index: &Index) -> String {
     }
 }
 
+fn render_parameters(index: &Index) -> String {
+    let render = |(name, value): &(String, String)| match quote_identifier(value) == *value {
+        true => format!("{name}={value}"),
+        false => format!("{name}='{value}'"),
+    };
+    let parameters: Vec<String> = index.tuning.parameters.iter().map(render).collect();
+    if parameters.is_empty() { String::new() } else { format!(" WITH ({})", parameters.join(", ")) }
+}
+
 fn nulls_sql(index: &Index) -> &'static str {
     if index.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" }
 }
@@ -135,15 +144,30 @@ impl Definitions<'_> {
             if index.unique { "UNIQUE " } else { "" },
             quote_identifier(&index.name),
             quote_identifier(&table.name),
-            if index.is_inverted() { "gin" } else { "btree" },
+            if index.is_inverted() { "gin" } else { index.tuning.method.as_deref().unwrap_or("btree") },
             keys.join(", "),
             render_include_clause(table, index),
             nulls_sql(index)
         );
+        text.push_str(&render_parameters(index));
         if let Some(predicate) = &index.predicate {
             text.push_str(&format!(" WHERE {}", self.render_expression(predicate, Some(table), pretty)));
         }
         Some(text)
+    }
+
+    fn render_exclusion(&self, table: &Table, index: &Index, pretty: bool) -> String {
+        let operators = index.forms.iter().filter_map(|form| form.exclusion.as_deref());
+        let method = index.tuning.method.as_deref().unwrap_or("btree");
+        let element =
+            |(at, operator): (&usize, &str)| format!("{} WITH {operator}", self.render_key(table, *at, pretty));
+        let elements: Vec<String> = index.columns.iter().zip(operators).map(element).collect();
+        let mut text =
+            format!("EXCLUDE USING {method} ({}){}", elements.join(", "), render_include_clause(table, index));
+        text.extend(
+            index.predicate.iter().map(|it| format!(" WHERE ({})", self.render_expression(it, Some(table), pretty))),
+        );
+        text
     }
 
     /// Renders a constraint as SQL, such as `PRIMARY KEY (...)` or `CHECK (...)`.
@@ -155,14 +179,18 @@ impl Definitions<'_> {
         }
         self.catalog.tables().find_map(|table| {
             if let Some(index) = table.indexes.iter().find(|index| index.id == oid && index.constraint) {
+                if index.is_exclusion() {
+                    return Some(self.render_exclusion(table, index, pretty));
+                }
                 let noun = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
                 let (keys, included) = (render_column_list(table, &index.columns), render_include_clause(table, index));
                 return Some(format!("{noun}{} ({keys}){included}{}", nulls_sql(index), deferral_sql(index.deferral)));
             }
             if let Some(check) = table.checks.iter().find(|check| check.id == oid) {
                 return Some(format!(
-                    "CHECK ({}){}",
+                    "CHECK ({}){}{}",
                     self.render_expression(&check.condition, Some(table), pretty),
+                    if check.no_inherit { " NO INHERIT" } else { "" },
                     validity_sql(check.valid)
                 ));
             }
@@ -179,6 +207,9 @@ impl Definitions<'_> {
                 if what != ReferentialAction::NoAction {
                     text.push_str(&format!(" ON {event} {}", referential_action_sql(what)));
                 }
+            }
+            if !key.set_on_delete.is_empty() {
+                text.push_str(&format!(" ({})", render_column_list(table, &key.set_on_delete)));
             }
             text.extend([deferral_sql(key.deferral), validity_sql(key.valid)]);
             Some(text)

@@ -236,6 +236,10 @@ impl CatalogLookup for NameResolver<'_> {
         self.definition_renderer().render_node_tree(tree, table, pretty)
     }
 
+    fn updatability(&self, relation: u32, column: Option<i64>, with_triggers: bool) -> i32 {
+        self.definition_renderer().catalog.updatability(relation, column, with_triggers)
+    }
+
     fn partition_key_definition(&self, table: u32) -> Option<String> {
         self.definition_renderer().render_partition_key(table)
     }

@@ -61,6 +61,7 @@ impl Plan {
                 let Access::Index { index, paths, .. } = &scan.access else { return false };
                 let (index, [path]) = (&scan.table.indexes[*index], &paths[..]) else { return false };
                 index.primary
+                    && index.is_immediately_unique()
                     && path.parts.len() == index.columns.len()
                     && path.parts.iter().all(|part| part.shape == KeyShape::One)
             }

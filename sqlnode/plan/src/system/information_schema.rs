@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use rockpool_catalog::session::Row;
 use rockpool_catalog::{
-    Catalog, CheckOption, Deferral, Identity, ReferentialAction, Sequence, Table, ViewSource, is_temporary_schema,
+    Catalog, CheckOption, Deferral, Identity, ReferentialAction, Sequence, Table,  ViewSource,
+    is_temporary_schema,
 };
 use rockpool_types::{EvalContext, Result, Type, Value};
 
@@ -220,6 +221,7 @@ struct ColumnRow<'a> {
     /// The schema and name of the collation, unless it is the default.
     collation: Option<[&'a str; 2]>,
     not_null: bool,
+    is_updatable: bool,
     identity: Option<(Identity, &'a Arc<Sequence>)>,
 }
 
@@ -265,7 +267,7 @@ impl ColumnRow<'_> {
         row.extend([
             text(if self.generation.is_some() { "ALWAYS" } else { "NEVER" }),
             nullable_text(self.generation.as_ref()),
-            yes_or_no(true),
+            yes_or_no(self.is_updatable),
         ]);
         row
     }
@@ -297,6 +299,7 @@ fn columns_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>
                         .and_then(|it| context.catalog.expression(it.to_pg_node_tree().as_str()?, table.id, false)),
                     not_null: column.not_null || catalog.domain(&column.ty).is_some_and(|it| it.not_null),
                     identity: column.identity.zip(numbering),
+                    is_updatable: is_updatable(table) && !column.read_only,
                 }
                 .to_row(context)
             },
@@ -316,6 +319,7 @@ fn columns_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>
                 generation: None,
                 collation: None,
                 not_null: false,
+                is_updatable: false,
                 identity,
             }
             .to_row(context)
@@ -338,7 +342,7 @@ struct Constraint<'a> {
 fn collect_constraints(catalog: &Catalog) -> Vec<Constraint<'_>> {
     let mut found = Vec::new();
     for table in catalog.tables() {
-        for index in visible_indexes(table).filter(|index| index.constraint) {
+        for index in visible_indexes(table).filter(|index| index.constraint && index.unique) {
             let kind = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
             let (name, columns, deferral) = (&index.name, &index.columns, index.deferral);
             found.push(Constraint { table, name, kind, columns, parent: None, deferral });
@@ -481,7 +485,8 @@ fn check_constraints(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec
 }
 
 fn sequences_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let rows = catalog.sequences().map(|sequence| {
+    let identity = |(table, at): (u32, usize)| catalog.table_by_id(table)?.columns.get(at)?.identity;
+    let rows = catalog.sequences().filter(|it| it.owned_by.and_then(identity).is_none()).map(|sequence| {
         vec![
             text(context.database),
             text(&sequence.schema),

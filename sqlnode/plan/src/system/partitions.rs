@@ -1,4 +1,4 @@
-//! The system tables that describe partitions, and the columns that do so in other system tables.
+//! The system tables that describe partitions and inheritance, and the columns that do so in other system tables.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -26,7 +26,14 @@ pub fn partition_relations(catalog: &Catalog) -> impl Iterator<Item = (u32, &Tab
 
 fn pg_inherits(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |(id, _)| Some(vec![oid(id), oid(catalog.partitions.parent(id)?), int4(1), boolean(false)]);
-    Ok(partition_relations(catalog).filter_map(row).collect())
+    let children = catalog.tables().flat_map(|table| {
+        table
+            .parents
+            .iter()
+            .zip(1..)
+            .map(|(parent, number)| vec![oid(table.id), oid(*parent), int4(number), boolean(false)])
+    });
+    Ok(partition_relations(catalog).filter_map(row).chain(children).collect())
 }
 
 fn pg_partitioned_table(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -107,7 +114,8 @@ pub(super) fn amend_pg_class(catalog: &Catalog, rows: Vec<Row>) -> Vec<Row> {
         }
         (id, fields)
     });
-    amend("pg_class", rows, changes)
+    let parents = catalog.tables().filter(|table| catalog.has_children(table.id));
+    amend("pg_class", rows, changes.chain(parents.map(|table| (table.id, vec![("relhassubclass", boolean(true))]))))
 }
 
 pub(super) fn amend_pg_attribute(catalog: &Catalog, rows: Vec<Row>) -> Vec<Row> {
@@ -134,5 +142,13 @@ pub(super) fn amend_pg_constraint(catalog: &Catalog, rows: Vec<Row>) -> Vec<Row>
         inherited.extend(keys.filter_map(|id| Some((id, catalog.partitions.parent(id)?))));
     }
     let fields = |parent| vec![("conparentid", oid(parent)), ("conislocal", boolean(false)), ("coninhcount", int4(1))];
-    amend("pg_constraint", rows, inherited.into_iter().map(|(id, parent)| (id, fields(parent))))
+    let mut changes: Vec<(u32, Fields)> = inherited.into_iter().map(|(id, parent)| (id, fields(parent))).collect();
+    for table in catalog.tables().filter(|table| !table.parents.is_empty()) {
+        for check in &table.checks {
+            let count = catalog.parents_of(table).filter_map(|parent| parent.inheritable_check(&check.name)).count();
+            changes
+                .push((check.id, vec![("conislocal", boolean(check.is_local)), ("coninhcount", int4(count as i32))]));
+        }
+    }
+    amend("pg_constraint", rows, changes.into_iter())
 }

@@ -49,6 +49,15 @@ pub(super) fn visible_indexes(table: &Table) -> impl Iterator<Item = &Index> {
     table.indexes.iter().skip(skip)
 }
 
+/// The OIDs and names of the index methods for which a btree is built.
+pub(super) const REPLACED_METHODS: [(u32, &str); 4] =
+    [(405, "hash"), (783, "gist"), (3_580, "brin"), (4_000, "spgist")];
+
+fn method_oid(index: &Index) -> u32 {
+    let declared = REPLACED_METHODS.iter().find(|(_, name)| index.tuning.method.as_deref() == Some(*name));
+    declared.map_or(if index.is_inverted() { super::row::GIN_AM_OID } else { BTREE_AM_OID }, |(id, _)| *id)
+}
+
 /// Returns every visible index with its table.
 fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Arc<Table>, &Index)> {
     catalog.tables().flat_map(|table| visible_indexes(table).map(move |index| (table, index)))
@@ -68,6 +77,10 @@ struct Relation<'a> {
     has_index: bool,
     has_triggers: bool,
     temporary: bool,
+    of_type: u32,
+    unlogged: bool,
+    replica_identity: Option<u8>,
+    parameters: &'a [(String, String)],
     view: Option<&'a View>,
     summary: Option<&'a rockpool_catalog::TableSummary>,
 }
@@ -79,7 +92,7 @@ impl Relation<'_> {
             text(self.name),
             oid(self.schema),
             oid(self.row_type),
-            oid(0),
+            oid(self.of_type),
             oid(self.owner),
             oid(self.method),
             oid(self.id),
@@ -90,7 +103,13 @@ impl Relation<'_> {
             oid(0),
             boolean(self.has_index),
             boolean(false),
-            char(if self.temporary { 't' } else { 'p' }),
+            char(if self.temporary {
+                't'
+            } else if self.unlogged {
+                'u'
+            } else {
+                'p'
+            }),
             char(self.kind),
             int2(self.columns),
             int2(self.checks),
@@ -100,7 +119,11 @@ impl Relation<'_> {
             boolean(false),
             boolean(false),
             boolean(self.view.is_none_or(|view| view.populated)),
-            char(if matches!(self.kind, 'r' | 'm') && self.id >= FIRST_USER_OID { 'd' } else { 'n' }),
+            char(if matches!(self.kind, 'r' | 'm') && self.id >= FIRST_USER_OID {
+                self.replica_identity.unwrap_or(b'd').into()
+            } else {
+                'n'
+            }),
             boolean(false),
             oid(0),
             Value::Null,
@@ -109,7 +132,11 @@ impl Relation<'_> {
             match self.view.map(|view| view.check) {
                 Some(CheckOption::Local) => Value::array(Type::Text, vec![text("check_option=local")]),
                 Some(CheckOption::Cascaded) => Value::array(Type::Text, vec![text("check_option=cascaded")]),
-                Some(CheckOption::None) | None => Value::Null,
+                _ if self.parameters.is_empty() => Value::Null,
+                _ => Value::array(
+                    Type::Text,
+                    self.parameters.iter().map(|(name, value)| text(format!("{name}={value}"))).collect(),
+                ),
             },
             Value::Null,
         ]
@@ -147,6 +174,10 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
                 || catalog.referencing_foreign_keys(table.id).next().is_some(),
             view: table.view.as_deref(),
             summary: summaries.get(&table.id),
+            of_type: table.of_type.unwrap_or(0),
+            unlogged: table.tuning.unlogged,
+            parameters: &table.tuning.parameters,
+            replica_identity: table.tuning.replica_identity,
             ..placed(&table.schema, &table.owner)
         });
         for index in visible_indexes(table) {
@@ -154,8 +185,10 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             relations.push(Relation {
                 id,
                 name,
-                method: if index.is_inverted() { super::row::GIN_AM_OID } else { BTREE_AM_OID },
+                method: method_oid(index),
                 kind: 'i',
+                parameters: &index.tuning.parameters,
+                unlogged: table.tuning.unlogged,
                 columns,
                 ..placed(&table.schema, &table.owner)
             });
@@ -184,10 +217,14 @@ struct Attribute<'a> {
     number: usize,
     not_null: bool,
     has_default: bool,
+    has_missing: bool,
     collation: Option<u32>,
     generated: bool,
     identity: Option<Identity>,
     dropped: bool,
+    is_local: bool,
+    /// The number of parents that have the column.
+    parents: usize,
 }
 
 impl Attribute<'_> {
@@ -212,7 +249,7 @@ impl Attribute<'_> {
             Value::CharByte(0),
             boolean(self.not_null),
             boolean(self.has_default),
-            boolean(false),
+            boolean(self.has_missing),
             match self.identity {
                 Some(Identity::Always) => char('a'),
                 Some(Identity::ByDefault) => char('d'),
@@ -220,8 +257,8 @@ impl Attribute<'_> {
             },
             if self.generated { char('s') } else { Value::CharByte(0) },
             boolean(self.dropped),
-            boolean(true),
-            int4(0),
+            boolean(self.is_local),
+            int4(self.parents as i32),
             oid(self.collation.unwrap_or_else(|| collation_oid(self.ty))),
             Value::Null,
             Value::Null,
@@ -244,9 +281,15 @@ fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
                     not_null: column.not_null && !column.hidden,
                     has_default: shown_default(column).is_some(),
                     collation: column.collation,
+                    has_missing: !column.missing.is_null(),
                     generated: column.generated.is_some() && !column.hidden,
                     identity: column.identity,
                     dropped: column.dropped || column.hidden,
+                    is_local: column.is_local,
+                    parents: catalog
+                        .parents_of(table)
+                        .filter_map(|parent| parent.column_position(&column.name))
+                        .count(),
                 }
                 .to_pg_attribute_row(),
             );
@@ -290,10 +333,13 @@ fn simple_attribute<'a>(relation: u32, name: &'a str, ty: &'a Type, number: usiz
         number,
         not_null,
         has_default: false,
+        has_missing: false,
         collation: None,
         generated: false,
         identity: None,
         dropped: false,
+        is_local: true,
+        parents: 0,
     }
 }
 
@@ -356,14 +402,14 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             boolean(index.unique),
             boolean(index.nulls_not_distinct),
             boolean(index.primary),
-            boolean(false),
+            boolean(index.is_exclusion()),
             boolean(index.deferral == Deferral::Never),
-            boolean(false),
+            boolean(index.tuning.is_clustered),
             boolean(true),
             boolean(false),
             boolean(true),
             boolean(true),
-            boolean(false),
+            boolean(index.tuning.is_replica_identity),
             catalog_vector(Type::Int2, keys.collect()),
             catalog_vector(Type::Oid, collations.collect()),
             catalog_vector(Type::Oid, classes.collect()),
@@ -440,7 +486,7 @@ impl Constraint<'_> {
             foreign(&|key| char(if key.match_full { 'f' } else { 's' }), char(' ')),
             boolean(true),
             int4(0),
-            boolean(true),
+            boolean(table.checks.iter().all(|check| check.id != self.id || check.no_inherit)),
             if self.columns.is_empty() {
                 Value::Null
             } else {
@@ -450,7 +496,9 @@ impl Constraint<'_> {
             Value::Null,
             Value::Null,
             Value::Null,
-            Value::Null,
+            self.foreign
+                .filter(|key| !key.set_on_delete.is_empty())
+                .map_or(Value::Null, |key| column_number_array(key.set_on_delete.iter().map(|at| at + 1))),
             Value::Null,
             self.condition.map_or(Value::Null, StoredExpr::to_pg_node_tree),
         ]
@@ -461,7 +509,13 @@ fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let mut rows = super::user_types::constraint_rows(catalog);
     for table in catalog.tables() {
         for index in visible_indexes(table).filter(|index| index.constraint) {
-            let kind = if index.primary { 'p' } else { 'u' };
+            let kind = if index.primary {
+                'p'
+            } else if index.unique {
+                'u'
+            } else {
+                'x'
+            };
             let (id, name, columns) = (index.id, index.name.as_str(), index.columns.as_slice());
             let (foreign, condition, deferral) = (None, None, index.deferral);
             rows.push(

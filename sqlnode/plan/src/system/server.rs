@@ -137,16 +137,16 @@ fn rows_of_function(name: &str, context: &EvalContext<'_>) -> Result<Vec<Row>> {
 }
 
 fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    Ok(vec![
-        vec![
-            oid(super::row::HEAP_AM_OID),
-            text("heap"),
-            oid(type_support_function_oid("heap_tableam_handler")),
-            char('t'),
-        ],
-        vec![oid(super::row::BTREE_AM_OID), text("btree"), oid(type_support_function_oid("bthandler")), char('i')],
-        vec![oid(super::row::GIN_AM_OID), text("gin"), oid(type_support_function_oid("ginhandler")), char('i')],
-    ])
+    let row = |id, name: &str, handler: &str, kind| {
+        vec![oid(id), text(name), oid(type_support_function_oid(handler)), char(kind)]
+    };
+    let mut rows = vec![
+        row(super::row::HEAP_AM_OID, "heap", "heap_tableam_handler", 't'),
+        row(super::row::GIN_AM_OID, "gin", "ginhandler", 'i'),
+    ];
+    let btrees = [(super::row::BTREE_AM_OID, "btree")].into_iter().chain(super::relations::REPLACED_METHODS);
+    rows.extend(btrees.map(|(id, name)| row(id, name, "bthandler", 'i')));
+    Ok(rows)
 }
 
 fn pg_database(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {

@@ -203,6 +203,8 @@ fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         table
             .declared_collations()
             .for_each(|id| found.add(relation(table.id), (super::row::PG_COLLATION_OID, id, 0), 'n'));
+        table.parents.iter().for_each(|parent| found.add(relation(table.id), relation(*parent), 'n'));
+        table.of_type.iter().for_each(|id| found.add(relation(table.id), (super::row::PG_TYPE_OID, *id, 0), 'n'));
         found.add_defaults(table);
         found.add_constraints(table);
     }

@@ -1,14 +1,24 @@
-//! Dumps and descriptions of partitioned tables.
+//! Dumps and descriptions of partitioned, inheriting and typed tables.
 
 use super::{Database, own_file};
 
+/// Checks the dump of a sample, and that of PostgreSQL's dump of it, against the latter.
+fn assert_dumps_as_postgresql(sample: &str, expected: &str) {
+    for script in [format!("{sample}.sql"), format!("{sample}_from_postgresql.sql")] {
+        let dump = Database::from_script(&own_file(&script)).dump(&["--no-owner"]);
+        let lines: Vec<&str> = dump.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).collect();
+        assert_eq!(lines, Vec::from_iter(expected.lines()), "{script}");
+    }
+}
+
 #[test]
 fn partitions_dump_exactly_as_in_postgresql() {
-    for script in ["partitions.sql", "partitions_from_postgresql.sql"] {
-        let dump = Database::from_script(&own_file(script)).dump(&["--no-owner"]);
-        let lines: Vec<&str> = dump.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).collect();
-        assert_eq!(lines, Vec::from_iter(include_str!("partitions_from_postgresql.sql").lines()), "{script}");
-    }
+    assert_dumps_as_postgresql("partitions", include_str!("partitions_from_postgresql.sql"));
+}
+
+#[test]
+fn inheritance_and_table_options_dump_exactly_as_in_postgresql() {
+    assert_dumps_as_postgresql("inheritance", include_str!("inheritance_from_postgresql.sql"));
 }
 
 #[test]

@@ -54,7 +54,11 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
     };
     match ast {
         Ast::CreateTable(create) => {
-            create.partition_of.iter().for_each(|parent| found.add_existing(parent));
+            create
+                .partition_of
+                .iter()
+                .chain(create.inherits.iter().flatten())
+                .for_each(|parent| found.add_existing(parent));
             found.add_new(&create.name);
             create.columns.iter().for_each(|column| found.add_column_references(column));
             create.constraints.iter().for_each(|constraint| found.add_constraint_references(constraint));
@@ -101,7 +105,7 @@ impl AccessCollector<'_> {
         for action in &alter.actions {
             match action {
                 AlterAction::SetSchema(schema) => self.add(&case_fold_ident(schema), ""),
-                AlterAction::Partition(name, _) => self.add_existing(name),
+                AlterAction::Partition(name, _) | AlterAction::Inherit(name) => self.add_existing(name),
                 AlterAction::Sequence(options) => {
                     for option in options {
                         if let SequenceOption::OwnedBy(Some(column)) = option {
@@ -176,14 +180,14 @@ impl AccessCollector<'_> {
         super::like::like_source(column).into_iter().for_each(|source| self.add_existing(source));
         for option in &column.options {
             if let ColumnOption::ForeignKey(key) = &option.option {
-                self.add_existing(&key.foreign_table);
+                self.add_existing(&rockpool_parser::referenced_table_and_set_columns(key).0);
             }
         }
     }
 
     fn add_constraint_references(&mut self, constraint: &TableConstraint) {
         if let TableConstraint::ForeignKey(key) = constraint {
-            self.add_existing(&key.foreign_table);
+            self.add_existing(&rockpool_parser::referenced_table_and_set_columns(key).0);
         }
     }
 }

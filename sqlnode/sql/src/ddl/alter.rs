@@ -1,11 +1,9 @@
 //! Executes the actions of ALTER TABLE on columns and constraints.
 
-use std::collections::BTreeSet;
-
 use rockpool_binder::Binder;
 use rockpool_catalog::sequences;
 use rockpool_catalog::session::Row;
-use rockpool_catalog::{ColumnConversion, Table, decode_stored_row, encode_stored_row, index_prefix};
+use rockpool_catalog::{ColumnConversion, Table, decode_stored_row, encode_stored_row, index_prefix, is_system_column};
 use rockpool_executor as exec;
 use rockpool_parser::name::case_fold_ident;
 use rockpool_plan::env::Context;
@@ -14,11 +12,32 @@ use rockpool_types::codec::prefix_end;
 use rockpool_types::{CastContext, Direction, Result, SqlError, SqlState, Store, Type, Value, cast};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
 
-use super::generated::{drop_unused_expressions, generated_from, reject_type_change};
+use super::generated::drop_unused_expressions;
 use super::{Ddl, validate_new_identifier};
 
 /// Rows per batch when rewriting a table.
 const BATCH_ROWS: usize = 1_024;
+
+/// Returns the position of a column that ALTER TABLE names.
+pub(super) fn altered_column(table: &Table, name: &ast::Ident) -> Result<usize> {
+    let name = case_fold_ident(name);
+    table.column_or_error(&name).map_err(|missing| match is_system_column(&name) {
+        true => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot alter system column \"{name}\"")),
+        false => missing,
+    })
+}
+
+/// Returns the columns that an operation drops, renames or gives another type.
+pub(super) fn redefined_columns(operation: &Op) -> &[ast::Ident] {
+    match operation {
+        Op::DropColumn { column_names, .. } => column_names,
+        Op::RenameColumn { old_column_name: name, .. }
+        | Op::AlterColumn { column_name: name, op: AlterColumnOperation::SetDataType { .. } } => {
+            std::slice::from_ref(name)
+        }
+        _ => &[],
+    }
+}
 
 impl Ddl<'_> {
     pub(super) fn apply_alter_operation(&mut self, table: &mut Table, operation: &Op) -> Result<()> {
@@ -31,9 +50,9 @@ impl Ddl<'_> {
                 column_names.iter().try_for_each(|name| self.drop_column(table, name, *if_exists, cascade))
             }
             Op::RenameColumn { old_column_name, new_column_name } => {
-                let at = table.column_or_error(&case_fold_ident(old_column_name))?;
+                let at = altered_column(table, old_column_name)?;
                 let name = validate_new_identifier(new_column_name)?;
-                if table.column_position(&name).is_some() {
+                if table.column_position(&name).is_some() || (is_system_column(&name) && !table.is_plain_view()) {
                     let message = format!("column \"{name}\" of relation \"{}\" already exists", table.name);
                     return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
                 }
@@ -48,14 +67,14 @@ impl Ddl<'_> {
             Op::RenameConstraint { old_name, new_name } => self.rename_constraint(table, old_name, new_name),
             Op::ValidateConstraint { name } => self.validate_constraint(table, &case_fold_ident(name)),
             Op::AlterColumn { column_name, op } => {
-                let at = table.column_or_error(&case_fold_ident(column_name))?;
+                let at = altered_column(table, column_name)?;
                 self.alter_column(table, at, op)
             }
             other => Err(SqlError::unsupported(format!("ALTER TABLE ... {other}"))),
         }
     }
 
-    fn alter_column(&mut self, table: &mut Table, at: usize, op: &AlterColumnOperation) -> Result<()> {
+    pub(super) fn alter_column(&mut self, table: &mut Table, at: usize, op: &AlterColumnOperation) -> Result<()> {
         let column = &table.columns[at];
         let changes_default = matches!(op, AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault);
         let computed = match (column.identity, &column.generated) {
@@ -87,7 +106,7 @@ impl Ddl<'_> {
                 Ok(())
             }
             AlterColumnOperation::DropNotNull => {
-                if table.primary_index().columns.contains(&at) {
+                if table.primary_key_constraint().is_some_and(|key| key.columns.contains(&at)) {
                     let message = format!("column \"{}\" is in a primary key", table.columns[at].name);
                     return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
                 }
@@ -100,8 +119,8 @@ impl Ddl<'_> {
                 self.reject_type_change_under_policy(table, at)?;
                 let (collation, using) = rockpool_parser::collate_and_using(using.as_ref());
                 self.change_collation(table, at, &ty, collation)?;
-                reject_type_change(table, at, &ty, using.is_some())?;
-                self.change_column_type(table, at, ty.clone(), using)?;
+                super::table::check_column_type(&ty)?;
+                self.change_type_and_expressions(table, at, &ty, using)?;
                 let Some(mut sequence) = self.identity_sequence(table, at).filter(|it| it.ty != ty) else {
                     return Ok(());
                 };
@@ -162,7 +181,7 @@ impl Ddl<'_> {
         self.add_generation_expressions(table, std::slice::from_ref(def))?;
         let is_generated = table.columns[at].generated.is_some();
         if is_generated { self.fill_generated_column(table, at) } else { self.fill_new_column(table, at) }?;
-        self.add_column_constraints(table, def)?;
+        self.add_constraints(table, super::constraint::constraints_of_column(def)?)?;
         // A column without a default is NULL in every row, which satisfies any foreign key.
         let keys = if table.columns[at].default.is_none() && !is_generated && !table.columns[at].ty.is_domain() {
             table.foreign_keys.len()
@@ -212,15 +231,18 @@ impl Ddl<'_> {
         let column = &table.columns[at];
         // A new serial or identity column's sequence is not yet in the catalog that expressions see, so advance it
         // directly.
-        let sequence =
-            self.created_sequences.iter().find(|sequence| sequence.owned_by == Some((table.id, at))).cloned();
+        let used = column.default.as_ref().map_or(&[][..], |default| default.referenced_relations());
+        let is_new = |id: u32| used.contains(&id) && self.catalog.sequence_by_id(id).is_none();
+        let sequence = self.created_sequences.iter().find(|sequence| is_new(sequence.id)).cloned();
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[]);
         let mut default = match sequence {
             Some(_) => Expr::null(column.ty.clone()),
             None => binder.default_value(table, at)?,
         };
         rockpool_plan::resolve_column_slots(&mut Plan::single_empty_row(), &mut [&mut default], &mut binder.once)?;
-        let mut last = None;
+        // The tables of a tree take their values one after the other.
+        let mut last =
+            sequence.as_ref().map_or(Ok(None), |it| sequences::read_last_value(self.writer.store(), it.id))?;
         let runtime = self.runtime;
         self.rewrite_rows(table, |store, key, bytes| {
             let mut row = decode_stored_row(table, &bytes)?;
@@ -344,7 +366,7 @@ impl Ddl<'_> {
         self.add_table_constraint(table, constraint)?;
         table.foreign_keys[keys..].iter_mut().for_each(|key| key.valid = valid);
         table.checks[checks..].iter_mut().for_each(|check| check.valid = valid);
-        table.indexes[indexes..].iter().try_for_each(|index| self.require_free_name(&table.schema, &index.name))?;
+
         self.validate_new_constraints(table, keys, indexes, checks)
     }
 
@@ -358,11 +380,13 @@ impl Ddl<'_> {
             return Ok(());
         }
         if let Some(at) = table.indexes.iter().position(|index| index.constraint && index.name == name) {
-            self.check_index_not_referenced(table, at, cascade)?;
+            self.release_index(table, at, cascade)?;
             if at == 0 {
-                return self.drop_primary_key(table);
+                self.drop_primary_key(table)?;
+                return self.drop_views_of_primary_key(table, name, cascade);
             }
             let index = table.indexes.remove(at);
+            drop_unused_expressions(table);
             return self.discard_index(table.id, index.id);
         }
         if if_exists {
@@ -372,89 +396,6 @@ impl Ddl<'_> {
         }
         let message = format!("constraint \"{name}\" of relation \"{}\" does not exist", table.name);
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
-    }
-
-    pub(super) fn drop_column(
-        &mut self,
-        table: &mut Table,
-        name: &ast::Ident,
-        if_exists: bool,
-        cascade: bool,
-    ) -> Result<()> {
-        let at = match table.column_position(&case_fold_ident(name)) {
-            Some(at) => at,
-            None if if_exists => return Ok(()),
-            None => {
-                let place = self.source.char_position(name.span.start);
-                return table.column_or_error(&case_fold_ident(name)).map(|_| ()).map_err(|error| error.at(place));
-            }
-        };
-        let primary = table.primary_index();
-        let drops_key = primary.columns.contains(&at) || primary.included.contains(&at);
-        if drops_key {
-            self.check_index_not_referenced(table, 0, cascade)?;
-        }
-        let depends = self.catalog.referencing_foreign_keys(table.id).any(|(_, key)| key.parent_columns.contains(&at));
-        if depends {
-            if cascade {
-                return Err(SqlError::unsupported("CASCADE to foreign keys here"));
-            }
-            let message = format!(
-                "cannot drop column {} of table {} because other objects depend on it",
-                table.columns[at].name, table.name
-            );
-            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
-        }
-        self.drop_views_of_column(table, at, cascade)?;
-        self.drop_policies_of_column(table, at, cascade)?;
-        self.drop_triggers_of_column(table, at, cascade)?;
-        let (expressions, generated): (Vec<usize>, Vec<usize>) =
-            generated_from(table, at).into_iter().partition(|&reader| table.columns[reader].hidden);
-        for reader in generated.into_iter().map(|reader| table.columns[reader].name.clone()).collect::<Vec<_>>() {
-            if !cascade {
-                let column = format!("{} of table {}", table.columns[at].name, table.name);
-                let detail = format!("column {reader} of table {} depends on column {column}", table.name);
-                return Err(super::drop::dependent_objects_error("column", &column, detail));
-            }
-            self.drop_column(table, &ast::Ident::with_quote('"', reader), false, true)?;
-        }
-        // Also drop the checks, indexes and foreign keys that use the column.
-        let mut gone = BTreeSet::new();
-        for check in table.checks.clone() {
-            if check.condition.referenced_columns().contains(&at) {
-                gone.insert(check.id);
-            }
-        }
-        for index in table.indexes.iter().skip(1) {
-            let condition =
-                index.predicate.as_ref().is_some_and(|condition| condition.referenced_columns().contains(&at));
-            let in_key = index.columns.iter().any(|column| *column == at || expressions.contains(column));
-            if condition || in_key || index.included.contains(&at) {
-                gone.insert(index.id);
-                self.discard_index(table.id, index.id)?;
-            }
-        }
-        table.checks.retain(|check| !gone.contains(&check.id));
-        table.indexes.retain(|index| !gone.contains(&index.id));
-        table.foreign_keys.retain(|key| !key.columns.contains(&at));
-        for sequence in self.catalog.sequences() {
-            if sequence.owned_by == Some((table.id, at)) {
-                self.check_sequence_not_shared(table, at, sequence)?;
-            }
-        }
-        if self.row_work.is_none() {
-            super::job::drop_column_objects(&mut self.writer, self.catalog, table.id, at)?;
-        }
-        let column = &mut table.columns[at];
-        column.dropped = true;
-        column.not_null = false;
-        column.missing = Value::Null;
-        column.default = None;
-        column.identity = None;
-        column.generated = None;
-        drop_unused_expressions(table);
-        // Dropping a generated column above may already have taken the key.
-        if drops_key && table.has_primary_key() { self.drop_primary_key(table) } else { Ok(()) }
     }
 }
 

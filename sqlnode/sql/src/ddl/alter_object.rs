@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use rockpool_catalog::{FIRST_USER_OID, Relation, Schema, Sequence, Table, is_temporary_schema};
+use rockpool_catalog::{Relation, Sequence, Table, is_temporary_schema};
 use rockpool_executor as exec;
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_parser::{Alter, AlterAction, ObjectKind};
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
 
-use super::table::check_storage_option;
+use super::tuning::{check_statistics_target, check_tablespace, check_tuning_action};
 use super::view::{apply_view_options, require_updatable_for_check};
 use super::{Ddl, validate_new_identifier};
 
-fn wrong_action_error(kind: &str, name: &str) -> SqlError {
+pub(super) fn wrong_action_error(kind: &str, name: &str) -> SqlError {
     SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("this ALTER action cannot be performed on relation \"{name}\""))
         .with_detail(format!("This operation is not supported for a {kind}."))
 }
@@ -22,8 +22,13 @@ fn wrong_action_error(kind: &str, name: &str) -> SqlError {
 fn applies_to_view(view: &Table, action: &AlterAction) -> bool {
     match action {
         AlterAction::Rename(_) | AlterAction::SetSchema(_) | AlterAction::Owner(_) | AlterAction::Options(_) => true,
-        AlterAction::Storage { .. } => !view.is_plain_view(),
-        AlterAction::DropExpression { .. } | AlterAction::Partition(..) => false,
+        AlterAction::Storage(_)
+        | AlterAction::Cluster(_)
+        | AlterAction::ReplicaIdentity(..)
+        | AlterAction::Compressed(_)
+        | AlterAction::StatisticsTarget(..)
+        | AlterAction::Statistics(_)
+        | AlterAction::Tablespace(_) => !view.is_plain_view(),
         AlterAction::Table(operation) => match operation.as_ref() {
             Op::RenameColumn { .. } => true,
             Op::AlterColumn {
@@ -31,7 +36,7 @@ fn applies_to_view(view: &Table, action: &AlterAction) -> bool {
             } => view.is_plain_view(),
             _ => false,
         },
-        AlterAction::Identity(..) | AlterAction::Deferral(..) | AlterAction::Sequence(_) => false,
+        _ => false,
     }
 }
 
@@ -40,6 +45,9 @@ impl Ddl<'_> {
         if alter.kind == ObjectKind::Schema {
             return self.alter_schema(alter);
         }
+        if alter.kind == ObjectKind::Statistics {
+            return self.alter_statistics(alter);
+        }
         if alter.if_exists && self.find_relation(&alter.name)?.is_none() {
             self.notice_does_not_exist("relation", &name_parts(&alter.name)?.join("."));
             return Ok(());
@@ -47,10 +55,12 @@ impl Ddl<'_> {
         let relation = self.require_relation(&alter.name)?;
         // ALTER TABLE takes every kind of relation, and dumps rely on that.
         let wanted = alter.tag.trim_start_matches("ALTER ").to_lowercase();
-        if alter.kind != ObjectKind::Table && relation.kind_name() != wanted {
+        let renames = alter.kind == ObjectKind::Index && matches!(alter.actions[..], [AlterAction::Rename(_)]);
+        if alter.kind != ObjectKind::Table && !renames && relation.kind_name() != wanted {
             return Err(self.wrong_kind_error(&alter.name, &wanted));
         }
-        if self.alter_partition_tree(relation, alter)? {
+        super::typed_table::check_keeps_type(relation, alter)?;
+        if self.alter_partition_tree(relation, alter)? || self.alter_inheritance_tree(relation, alter)? {
             return Ok(());
         }
         match relation {
@@ -88,16 +98,19 @@ impl Ddl<'_> {
                     require_updatable_for_check(view)?;
                     self.set_view_security(table, options, false);
                 }
-                _ => options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
+                _ => self.set_storage_parameters(table, options, self.catalog.partitions.is_partitioned(table.id))?,
             },
-            AlterAction::Storage { column, index } => {
-                column.iter().try_for_each(|name| table.column_or_error(&case_fold_ident(name)).map(|_| ()))?;
-                let is_missing = |name: &String| table.indexes.iter().all(|index| index.name != *name);
-                if let Some(name) = index.as_ref().map(case_fold_ident).filter(is_missing) {
-                    let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
-                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
-                }
-            }
+            AlterAction::Storage(_)
+            | AlterAction::Compressed(_)
+            | AlterAction::StatisticsTarget(..)
+            | AlterAction::Tablespace(_) => check_tuning_action(table, action)?,
+            AlterAction::Cluster(index) => self.set_clustered_index(table, index.as_ref())?,
+            AlterAction::ReplicaIdentity(code, index) => self.set_replica_identity(table, *code, index.as_ref())?,
+            AlterAction::Unlogged(unlogged) => self.set_unlogged(table, *unlogged)?,
+            AlterAction::Statistics(change) => self.create_statistics(table, change)?,
+            AlterAction::Inherit(parent) => self.add_parent(table, parent)?,
+            AlterAction::NoInherit(parent) => self.remove_parent(table, parent)?,
+            AlterAction::OfType(name) => self.set_table_type(table, name.as_ref())?,
             AlterAction::Identity(column, change) => self.alter_identity(table, column, change)?,
             AlterAction::Deferral(name, characteristics) => self.alter_deferral(table, name, *characteristics)?,
             AlterAction::Table(operation) if self.alter_row_security(table, operation)? => {}
@@ -115,9 +128,11 @@ impl Ddl<'_> {
         for action in actions {
             match action {
                 AlterAction::Rename(name) => table.indexes[at].name = self.free_name(&table.schema, name)?,
-                AlterAction::Options(options) => options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
+                AlterAction::Options(options) => self.set_index_parameters(&mut table.indexes[at].tuning, options)?,
+                AlterAction::Tablespace(name) => check_tablespace(name)?,
+                AlterAction::StatisticsTarget(_, target) => check_statistics_target(target)?,
                 // An index belongs to the owner of its table.
-                AlterAction::Owner(_) | AlterAction::Storage { .. } => {}
+                AlterAction::Owner(_) | AlterAction::Storage(_) => {}
                 _ => return Err(wrong_action_error("table's index", &table.indexes[at].name)),
             }
         }
@@ -136,42 +151,9 @@ impl Ddl<'_> {
             }
             AlterAction::Owner(owner) => sequence.owner = self.role_name(owner),
             AlterAction::Sequence(options) => self.change_sequence(sequence, options)?,
-            AlterAction::Storage { column: None, index: None } => {}
+            AlterAction::Storage(None) | AlterAction::Unlogged(_) => {}
             _ => return Err(wrong_action_error("sequence", &sequence.name)),
         }
-        Ok(())
-    }
-
-    fn alter_schema(&mut self, alter: &Alter) -> Result<()> {
-        let mut schema = self.require_schema(&name_parts(&alter.name)?.join("."))?;
-        for action in &alter.actions {
-            match action {
-                AlterAction::Owner(owner) => schema.owner = self.role_name(owner),
-                AlterAction::Rename(_) if schema.id < FIRST_USER_OID || is_temporary_schema(&schema.name) => {
-                    return Err(SqlError::unsupported("renaming a built-in schema"));
-                }
-                AlterAction::Rename(name) => self.rename_schema(&mut schema, case_fold_ident(name))?,
-                _ => return Err(wrong_action_error("schema", &schema.name)),
-            }
-        }
-        self.writer.put_schema(&schema)
-    }
-
-    fn rename_schema(&mut self, schema: &mut Schema, name: String) -> Result<()> {
-        self.check_new_schema_name(&name)?;
-        for entry in self.catalog.user_types().filter(|entry| entry.schema == schema.name) {
-            self.writer.put_type(&rockpool_catalog::UserType { schema: name.clone(), ..entry.clone() })?;
-        }
-        for table in self.catalog.tables_and_views().filter(|table| table.schema == schema.name) {
-            self.writer.put_table(&Table { schema: name.clone(), ..Table::clone(table) })?;
-        }
-        for sequence in self.catalog.sequences().filter(|sequence| sequence.schema == schema.name) {
-            self.writer.put_sequence_keeping_values(&Sequence { schema: name.clone(), ..Sequence::clone(sequence) })?;
-        }
-        for routine in self.catalog.routines.all().filter(|routine| routine.schema == schema.name) {
-            self.writer.put_routine(&rockpool_catalog::Routine { schema: name.clone(), ..routine.as_ref().clone() })?;
-        }
-        schema.name = name;
         Ok(())
     }
 
@@ -204,11 +186,6 @@ impl Ddl<'_> {
             self.require_free_name(&to, name)?;
         }
         Ok(to)
-    }
-
-    fn require_schema(&self, name: &str) -> Result<Schema> {
-        let missing = || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
-        self.catalog.schema(name).cloned().ok_or_else(missing)
     }
 
     fn free_name(&self, schema: &str, name: &ast::Ident) -> Result<String> {

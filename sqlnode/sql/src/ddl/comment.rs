@@ -28,7 +28,7 @@ impl Ddl<'_> {
             (Kind::MaterializedView, Some(Relation::Table(table))) if table.view.is_some() => (table.id, 0),
             (Kind::View, Some(Relation::View(view))) => (view.id, 0),
             // Dumps comment on each extension that they create. Those that are accepted have no entry to keep it in.
-            (Kind::Extension, _) if matches!(shown.as_str(), "plpgsql" | "uuid-ossp" | "pgcrypto") => {
+            (Kind::Extension, _) if matches!(shown.as_str(), "plpgsql" | "uuid-ossp" | "pgcrypto" | "btree_gist") => {
                 return Ok("COMMENT");
             }
             (Kind::Index, Some(Relation::Index(table, at))) => (table.indexes[*at].id, 0),

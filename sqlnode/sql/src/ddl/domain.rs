@@ -93,7 +93,7 @@ impl Ddl<'_> {
                 exec::check_domain_depth(exec::domain_check_depth(&condition))?;
                 let condition = self.store_expression(&condition)?;
                 self.validate_domain_check(id.filter(|_| *valid), &condition)?;
-                domain.checks.push(Check { id: self.writer.allocate_oid(), name, condition, valid: *valid });
+                domain.checks.push(Check::new(self.writer.allocate_oid(), name, condition, *valid));
             }
             DomainChange::Validate(name) => {
                 let at = check_position(domain, domain_name, name)?;
@@ -116,7 +116,7 @@ impl Ddl<'_> {
     fn free_check_name(&self, domain: &Domain, domain_name: &str, given: Option<&ast::Ident>) -> Result<String> {
         let taken: Vec<String> = domain.checks.iter().map(|check| check.name.clone()).collect();
         match given.map(validate_new_identifier).transpose()? {
-            None => Ok(self.catalog.unused_name("", &format!("{domain_name}_check"), &taken)),
+            None => Ok(super::names::default_name(domain_name, "", "check", |name| taken.iter().any(|it| it == name))),
             Some(name) if !taken.contains(&name) => Ok(name),
             Some(name) => {
                 let message = format!("constraint \"{name}\" for domain \"{domain_name}\" already exists");

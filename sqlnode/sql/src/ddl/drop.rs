@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rockpool_catalog::{Relation, Schema, Sequence, Table, TableColumn, is_temporary_schema, table_busy_error};
+use rockpool_catalog::{Relation, Schema, Sequence, Table, TableColumn, table_busy_error};
 use rockpool_parser::name::name_parts;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ObjectType};
@@ -72,10 +72,7 @@ impl Ddl<'_> {
                     return Err(self.wrong_kind_error(name, noun).with_hint(hint));
                 }
                 None if if_exists => self.notice_does_not_exist(noun, &shown),
-                None => {
-                    let message = format!("{noun} \"{shown}\" does not exist");
-                    return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(name)));
-                }
+                None => return Err(self.missing_relation_error(name, noun)),
             }
         }
         self.drop_relations(&tables, &[], cascade)
@@ -123,9 +120,11 @@ impl Ddl<'_> {
         sequences: &[Arc<Sequence>],
         cascade: bool,
     ) -> Result<()> {
-        let tables = &self.catalog.with_partitions(tables)[..];
+        let tables = self.catalog.with_partitions(tables);
+        let children = self.dependent_children(&tables, cascade)?;
+        let tables = &[&tables[..], &children].concat()[..];
         let views = self.dependent_views(tables, sequences, cascade)?;
-        self.notice_cascade(&views);
+        self.notice_cascade(&[&children[..], &views].concat());
         let tables = &[tables, &views].concat();
         let table_of = |id: u32| tables.iter().find(|table| table.id == id);
         let owner_of = |sequence: &Sequence| sequence.owned_by.and_then(|(id, _)| table_of(id));
@@ -228,10 +227,7 @@ impl Ddl<'_> {
                 let message = format!("\"{shown}\" is not a sequence");
                 Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(self.name_position(name)))
             }
-            None => {
-                let message = format!("sequence \"{shown}\" does not exist");
-                Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(name)))
-            }
+            None => Err(self.missing_relation_error(name, "sequence")),
         }
     }
 
@@ -245,7 +241,7 @@ impl Ddl<'_> {
             let message = format!("schema \"{shown}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message).at(self.name_position(name)));
         };
-        if schema.id < rockpool_catalog::FIRST_USER_OID || is_temporary_schema(&shown) {
+        if super::schema::is_required(&schema) {
             let message = format!("schema \"{shown}\" is required by the system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }

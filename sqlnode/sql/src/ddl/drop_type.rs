@@ -37,7 +37,13 @@ fn find_dependent(catalog: &Catalog, going: &BTreeSet<u32>) -> Option<(String, u
     let oid = |ty: &Type| ty.user_defined().map(|ty| ty.oid);
     let in_table = catalog.tables_and_views().filter(|table| !going.contains(&table.id)).find_map(|table| {
         let named = table.view.iter().flat_map(|view| view.type_sources()).map(|source| source.id);
-        let used = table.user_types().into_iter().filter_map(oid).chain(named).find(|id| going.contains(id))?;
+        let used = table
+            .user_types()
+            .into_iter()
+            .filter_map(oid)
+            .chain(named)
+            .chain(table.of_type)
+            .find(|id| going.contains(id))?;
         let column = table.visible_columns().find(|(_, column)| oid(&column.ty) == Some(used));
         let column = column.map(|(_, column)| format!("column {} of ", column.name)).unwrap_or_default();
         Some((format!("{column}{} {}", table.kind_name(), table.name), used))
@@ -102,9 +108,12 @@ impl Ddl<'_> {
             self.has_dangling_types = round.drop_broken_routines()?
                 || round.drop_broken_domains()?
                 || round.drop_broken_views()?
+                || round.drop_broken_typed_tables()?
                 || round.repair_tables()?
                 || round.drop_broken_attributes()?;
             round.store_access_changes()?;
+            round.drop_cascaded_keys()?;
+            round.drop_defaults_of_shared_sequences()?;
             let next_id = round.writer.next_id;
             drop(round);
             self.writer.next_id = next_id;
@@ -148,7 +157,7 @@ impl Ddl<'_> {
 
     fn repair_tables(&mut self) -> Result<bool> {
         let catalog = self.catalog;
-        let mut broken: Vec<_> = self
+        let broken: Vec<_> = self
             .catalog
             .tables_and_views()
             .filter(|it| {
@@ -156,15 +165,7 @@ impl Ddl<'_> {
                     || it.stored_expressions().into_iter().any(|it| is_broken(catalog, it))
             })
             .collect();
-        // A referenced column can be dropped only after the columns that reference it, in a later round.
-        let is_free = |table: &Table| {
-            let mut referenced =
-                self.catalog.referencing_foreign_keys(table.id).flat_map(|(_, key)| &key.parent_columns);
-            !referenced.any(|at| is_broken_column(catalog, &table.columns[*at]))
-        };
-        if broken.iter().any(|table| is_free(table)) {
-            broken.retain(|table| is_free(table));
-        }
+
         broken.iter().try_for_each(|table| self.repair_table(Table::clone(table))).map(|()| !broken.is_empty())
     }
 

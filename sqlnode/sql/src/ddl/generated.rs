@@ -2,7 +2,7 @@
 //!
 //! An indexed expression is stored in a hidden generated column, so the index itself is an ordinary one.
 
-use rockpool_catalog::{ColumnConversion, Table, TableColumn, decode_stored_row, encode_stored_row};
+use rockpool_catalog::{ColumnConversion, Index, Table, TableColumn, decode_stored_row, encode_stored_row};
 use rockpool_executor as exec;
 use rockpool_parser::name::case_fold_ident;
 use rockpool_plan::env::Context;
@@ -10,9 +10,9 @@ use rockpool_plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolv
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, ColumnOption};
 
-use super::Ddl;
 use super::alter::contains_nulls_error;
 use super::table::check_new_column;
+use super::{Ddl, fail};
 
 fn invalid_definition_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
@@ -34,19 +34,46 @@ pub(super) fn drop_unused_expressions(table: &mut Table) {
     }
 }
 
-/// Refuses to change the type of a column that is generated, or from which something is generated. Only widening
-/// without USING is allowed, since that keeps every value.
-pub(super) fn reject_type_change(table: &Table, at: usize, to: &Type, has_using: bool) -> Result<()> {
-    let is_involved = table.columns[at].generated.is_some() || !generated_from(table, at).is_empty();
-    if is_involved && (has_using || !super::only_widens(&table.columns[at].ty, to)) {
-        return Err(SqlError::unsupported(
-            "changing the type of a generated column, or of one that an expression of the table reads",
-        ));
-    }
-    Ok(())
-}
-
 impl Ddl<'_> {
+    /// Changes a column's type, and binds its generation expression and the indexed expressions that read it again.
+    pub(super) fn change_type_and_expressions(
+        &mut self,
+        table: &mut Table,
+        at: usize,
+        to: &Type,
+        using: Option<&ast::Expr>,
+    ) -> Result<()> {
+        let (before, readers) = (table.clone(), generated_from(table, at));
+        let own = before.columns[at].generated.as_ref();
+        if (own.is_none() && readers.is_empty()) || (using.is_none() && super::only_widens(&before.columns[at].ty, to))
+        {
+            return self.change_column_type(table, at, to.clone(), using);
+        }
+        if own.is_some() && using.is_some() {
+            return fail(
+                SqlState::INVALID_COLUMN_DEFINITION,
+                "cannot specify USING when altering type of generated column",
+            );
+        }
+        if readers.iter().any(|reader| !before.columns[*reader].hidden) {
+            return fail(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a generated column");
+        }
+        self.forbid_job();
+        let indexes: Vec<Index> =
+            table.indexes.extract_if(1.., |index| index.columns.iter().any(|it| readers.contains(it))).collect();
+        drop_unused_expressions(table);
+        table.columns[at].generated = None;
+        self.change_column_type(table, at, to.clone(), using)?;
+        own.map_or(Ok(()), |stored| self.set_generation_expression(table, at, &self.reparse(stored, &before)?))?;
+        for index in indexes {
+            let place = self.copy_index(&before, &index, table)?;
+            (table.indexes[place].id, table.indexes[place].name) = (index.id, index.name);
+            super::inverted_index::adapt_operator_classes(table, place)?;
+            self.rebuild_index(table, place)?;
+        }
+        Ok(())
+    }
+
     /// Gives the new columns that are declared as generated their expressions, once all of them exist.
     pub(super) fn add_generation_expressions(&self, table: &mut Table, defs: &[ast::ColumnDef]) -> Result<()> {
         for def in defs {
@@ -93,6 +120,7 @@ impl Ddl<'_> {
     pub(super) fn add_indexed_expression(&self, table: &mut Table, expr: &ast::Expr) -> Result<usize> {
         let bound = self.binder().bind_key_expr(expr, table)?;
         check_immutable(&bound, "index expression")?;
+        super::table::check_column_type(&bound.ty())?;
         let stored = self.store_expression(&bound)?;
         // Checks that there is room. No user's column can have this name.
         check_new_column(table, "\0")?;

@@ -3,7 +3,8 @@
 use rockpool_binder::Binder;
 use rockpool_catalog::session::Row;
 use rockpool_catalog::{
-    Deferral, Index, IndexColumnOptions, Relation, StoredExpr, Table, decode_stored_row, index_entry_key, index_prefix,
+    Deferral, Index, IndexColumnOptions, IndexTuning, Relation, StoredExpr, Table, decode_stored_row, index_entry_key,
+    index_prefix,
 };
 use rockpool_executor as exec;
 use rockpool_parser::name::name_parts;
@@ -13,7 +14,7 @@ use rockpool_types::codec::prefix_end;
 use rockpool_types::{Direction, Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
-use super::Ddl;
+use super::{Ddl, fail};
 
 /// Rows per batch when building an index.
 const BACKFILL_BATCH_ROWS: usize = 1_024;
@@ -27,37 +28,62 @@ pub(crate) fn duplicate_key_error(table: &Table, index: &Index, row: &Row, ctx: 
         .with_constraint(&index.name)
 }
 
-/// Returns true for index storage parameters such as `fillfactor = 70`, which are ignored.
-fn is_storage_parameter(option: &ast::Expr) -> bool {
-    let ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, .. } = option else { return false };
-    matches!(left.as_ref(), ast::Expr::Identifier(name)
-        if matches!(name.value.to_lowercase().as_str(), "fillfactor" | "deduplicate_items" | "fastupdate" | "gin_pending_list_limit"))
+fn storage_parameters(create: &ast::CreateIndex) -> Result<Vec<rockpool_parser::RelationOption>> {
+    let parameter = |option: &ast::Expr| match option {
+        ast::Expr::BinaryOp { left, right, .. } if let ast::Expr::Identifier(name) = left.as_ref() => {
+            Some(super::tuning::written_parameter(name, right))
+        }
+        _ => None,
+    };
+    let is_known = create.index_options.is_empty() && create.alter_options.is_empty() && !create.r#async;
+    let parameters = create.with.iter().map(parameter).collect::<Option<Vec<_>>>().filter(|_| is_known);
+    parameters.ok_or_else(|| SqlError::unsupported("an index option"))
 }
 
 impl Ddl<'_> {
+    /// Returns true if the index is to be an inverted one. A btree takes the place of the methods that don't exist here.
+    fn choose_method(&self, create: &ast::CreateIndex, first_key: &Type, tuning: &mut IndexTuning) -> Result<bool> {
+        let method = create.using.as_ref().map_or_else(|| "btree".to_owned(), |it| it.to_string().to_lowercase());
+        let is_sorted =
+            create.columns.iter().map(|it| &it.column.options).any(|it| it.sort.is_some() || it.nulls_first.is_some());
+        let lacks = match method.as_str() {
+            "btree" => return Ok(false),
+            "gin" => return Ok(true),
+            "gist" if *first_key == Type::Tsvector => return Ok(true),
+            name if !["hash", "brin", "gist", "spgist"].contains(&name) => {
+                return fail(SqlState::UNDEFINED_OBJECT, format!("access method \"{name}\" does not exist"));
+            }
+            _ if create.unique => "unique indexes",
+            _ if is_sorted => "sort options",
+            "hash" | "spgist" if create.columns.len() > 1 => "multicolumn indexes",
+            "hash" | "brin" if !create.include.is_empty() => "included columns",
+            _ => {
+                let message = format!("{method} indexes are not supported, creating a btree index instead");
+                self.send_notice(SqlState::SUCCESSFUL_COMPLETION, message);
+                tuning.method = self.has_version_7().then(|| method.clone());
+                return Ok(false);
+            }
+        };
+        fail(SqlState::FEATURE_NOT_SUPPORTED, format!("access method \"{method}\" does not support {lacks}"))
+    }
+
     pub(super) fn create_index(&mut self, create: &ast::CreateIndex) -> Result<&'static str> {
-        let is_inverted = matches!(create.using, Some(ast::IndexType::GIN | ast::IndexType::GiST));
-        let extras = [
-            (
-                !is_inverted && !matches!(create.using, None | Some(ast::IndexType::BTree | ast::IndexType::Hash)),
-                "an index method other than btree and gin",
-            ),
-            (!create.index_options.is_empty(), "an index option"),
-            (!create.with.iter().all(is_storage_parameter), "an index option"),
-            (!create.alter_options.is_empty() || create.r#async, "an index option"),
-        ];
-        if let Some((_, what)) = extras.iter().find(|(present, _)| *present) {
-            return Err(SqlError::unsupported(what));
-        }
+        let mut tuning = IndexTuning::default();
+        self.set_index_parameters(&mut tuning, &storage_parameters(create)?)?;
         let Relation::Table(table) = self.require_relation(&create.table_name)? else {
             return Err(self.wrong_kind_error(&create.table_name, "table"));
         };
         // The table with a hidden column for each indexed expression.
         let mut widened = Table::clone(table);
-        let (mut columns, mut forms) = (Vec::new(), Vec::new());
-        for column in &create.columns {
-            let at = self.index_column_position(&mut widened, &column.column.expr)?;
-            columns.push(at);
+        let columns = create
+            .columns
+            .iter()
+            .map(|it| self.index_column_position(&mut widened, &it.column.expr))
+            .collect::<Result<Vec<_>>>()?;
+        let Some(first) = columns.first() else { return fail(SqlState::SYNTAX_ERROR, "an index needs a column") };
+        let (is_inverted, mut forms) =
+            (self.choose_method(create, &widened.columns[*first].ty, &mut tuning)?, Vec::new());
+        for (column, &at) in create.columns.iter().zip(&columns) {
             let collation = self.key_collation(&column.column.expr, &widened.columns[at])?;
             if is_inverted {
                 forms.push(self.inverted_column_options(create, column, &widened.columns[at].ty)?);
@@ -68,6 +94,7 @@ impl Ddl<'_> {
             let options = &column.column.options;
             let descending = matches!(options.sort, Some(ast::OrderBySort::Desc));
             let class = match &column.operator_class {
+                Some(_) if !matches!(create.using, None | Some(ast::IndexType::BTree | ast::IndexType::Hash)) => None,
                 Some(class) => self.resolve_operator_class(class, &widened.columns[at].ty)?,
                 None => None,
             };
@@ -76,16 +103,9 @@ impl Ddl<'_> {
                 descending,
                 nulls_first: options.nulls_first.unwrap_or(descending),
                 inverted: None,
+                exclusion: None,
                 collation,
             });
-        }
-        if matches!(create.using, Some(ast::IndexType::Hash)) {
-            if create.unique {
-                let message = "access method \"hash\" does not support unique indexes";
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            let message = "hash indexes are not supported, creating a btree index instead";
-            self.send_notice(SqlState::SUCCESSFUL_COMPLETION, message);
         }
         if forms.iter().all(|form| *form == IndexColumnOptions::default()) {
             forms.clear();
@@ -109,7 +129,7 @@ impl Ddl<'_> {
                 }
                 name
             }
-            None => self.choose_constraint_name(&widened, None, &columns, "idx")?,
+            None => self.choose_constraint_name(&widened, None, &[&columns[..], &included].concat(), "idx")?,
         };
         let predicate = match &create.predicate {
             Some(predicate) => Some(self.bind_index_predicate(table, predicate)?),
@@ -130,6 +150,7 @@ impl Ddl<'_> {
             included,
             deferral,
             nulls_not_distinct: unique && create.nulls_distinct == Some(false),
+            tuning,
         };
         self.add_index_to_tree(table, &create.table_name, |ddl, table| {
             for column in &widened.columns[table.columns.len()..] {
@@ -143,7 +164,7 @@ impl Ddl<'_> {
     }
 
     /// Returns the position of an index's key column, which is added to the table if the key is an expression.
-    fn index_column_position(&self, table: &mut Table, key: &ast::Expr) -> Result<usize> {
+    pub(super) fn index_column_position(&self, table: &mut Table, key: &ast::Expr) -> Result<usize> {
         match key {
             ast::Expr::Nested(inner) | ast::Expr::Collate { expr: inner, .. } => {
                 self.index_column_position(table, inner)
@@ -151,6 +172,9 @@ impl Ddl<'_> {
             ast::Expr::Identifier(ident) => {
                 let (name, place) =
                     (rockpool_parser::name::case_fold_ident(ident), self.source.char_position(ident.span.start));
+                if rockpool_catalog::is_system_column(&name) && table.column_position(&name).is_none() {
+                    return Err(SqlError::unsupported("an index on a system column").at(place));
+                }
                 table.column_position(&name).ok_or_else(|| {
                     SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")).at(place)
                 })
@@ -163,6 +187,9 @@ impl Ddl<'_> {
     pub(super) fn bind_index_predicate(&self, table: &Table, given: &ast::Expr) -> Result<StoredExpr> {
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[]);
         let bound = binder.bind_stored_expr(given, Some(table), &Type::Bool)?;
+        if bound.has_subquery() {
+            return fail(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in index predicate");
+        }
         if !bound.is_immutable() {
             let message = "functions in index predicate must be marked IMMUTABLE";
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
@@ -172,6 +199,10 @@ impl Ddl<'_> {
 
     /// Builds an index from the existing rows, deleting any previous entries first.
     pub(super) fn build_index(&mut self, table: &Table, at: usize) -> Result<()> {
+        if table.indexes[at].is_exclusion() {
+            super::exclusion::check_operators(table, &table.indexes[at])?;
+            self.forbid_job();
+        }
         if self.leaves_scan_to_job() {
             return Ok(());
         }
@@ -203,6 +234,9 @@ impl Ddl<'_> {
                 if index.is_inverted() {
                     exec::write_terms(store, table, index, (None, Some(&row)), suffix, self.runtime)?;
                     continue;
+                }
+                if index.is_exclusion() {
+                    exec::check_exclusion(table, index, &row, &Context::new(&*store, self.runtime))?;
                 }
                 let (entry, exclusive) = index_entry_key(table, index, &row, suffix)?;
                 if exclusive && store.get(&entry)?.is_some() {
@@ -271,30 +305,10 @@ impl Ddl<'_> {
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_hint(format!("You can drop constraint {} on table {} instead.", index.name, table.name)));
         }
-        self.check_index_not_referenced(&table, at, cascade)?;
+        self.release_index(&table, at, cascade)?;
         table.indexes.remove(at);
         super::generated::drop_unused_expressions(&mut table);
         self.discard_index(table.id, index.id)?;
         self.put_table_and_partitions(&table)
-    }
-
-    /// Rejects dropping the only unique index that a foreign key relies on.
-    pub(super) fn check_index_not_referenced(&self, table: &Table, at: usize, cascade: bool) -> Result<()> {
-        let index = &table.indexes[at];
-        for (child, key) in self.catalog.referencing_foreign_keys(table.id) {
-            let covers = |other: &Index| other.can_be_referenced_by(&key.parent_columns);
-            let others = table.indexes.iter().filter(|other| other.id != index.id && covers(other)).count();
-            if covers(index) && others == 0 {
-                if cascade {
-                    return Err(SqlError::unsupported("CASCADE to foreign keys here"));
-                }
-                let message = format!("cannot drop index {} because other objects depend on it", index.name);
-                return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(format!(
-                    "constraint {} on table {} depends on index {}",
-                    key.name, child.name, index.name
-                )));
-            }
-        }
-        Ok(())
     }
 }

@@ -46,6 +46,8 @@ impl Ddl<'_> {
             self.writer.store().rollback_to(savepoint);
             rockpool_catalog::session::truncate_session_output(self.runtime.session, output);
             self.created_sequences.clear();
+            self.cascaded_keys.clear();
+            self.converted.clear();
         }
         let mut changed = table.clone();
         change(self, &mut changed)?;

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rockpool_catalog::{CONSTRAINT_COMMENT_COLUMN, Check, Index, Relation, Sequence, Table, TableColumn};
+use rockpool_catalog::{CONSTRAINT_COMMENT_COLUMN, Relation, Sequence, Table, TableColumn};
 use rockpool_parser::LIKE_MARKER;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, SequenceOptions};
 
 use super::Ddl;
-use super::table::check_new_column;
 
 const OPTIONS: [&str; 9] =
     ["comments", "compression", "constraints", "defaults", "generated", "identity", "indexes", "statistics", "storage"];
@@ -60,14 +59,10 @@ impl Ddl<'_> {
     /// Copies the columns of the table that a LIKE clause names. Returns `None` for an ordinary column definition.
     pub(super) fn add_like_columns(&mut self, table: &mut Table, def: &ast::ColumnDef) -> Result<Option<Model>> {
         let Some(name) = like_source(def) else { return Ok(None) };
-        let (Relation::Table(source) | Relation::View(source)) = self.require_relation(name)? else {
-            return Err(self.wrong_kind_error(name, "table"));
-        };
-        self.require_on_table(source, &[], rockpool_types::Privileges::SELECT)?;
+        let source = &self.find_model(name)?;
         let model = Model { table: Arc::clone(source), included: included_options(def)? };
         for (from, original) in source.visible_columns() {
-            check_new_column(table, &original.name)?;
-            let at = table.columns.len();
+            let at = Self::place_for_column(table, &original.name)?;
             let mut column = TableColumn {
                 not_null: original.not_null,
                 collation: original.collation,
@@ -82,7 +77,7 @@ impl Ddl<'_> {
                 None if model.included.contains("defaults") => column.default = original.default.clone(),
                 _ => {}
             }
-            table.columns.push(column);
+            self.put_column(table, at, column)?;
             self.copy_comment(&model, (source.id, from as u32 + 1), (table.id, at as u32 + 1))?;
         }
         Ok(Some(model))
@@ -98,38 +93,36 @@ impl Ddl<'_> {
             }
         }
         for check in source.checks.iter().filter(|_| model.included.contains("constraints")) {
-            let condition = self.bind_check_condition(table, &self.reparse(&check.condition, source)?)?;
-            let name = self.choose_constraint_name(table, Some(check.name.clone()), &[], "check")?;
-            let id = self.writer.allocate_oid();
-            table.checks.push(Check { id, name, condition, valid: true });
+            let condition = self.reparse(&check.condition, source)?;
+            let id = self.add_check_constraint(table, Some(check.name.clone()), &condition, check.no_inherit)?;
             self.copy_comment(model, (check.id, CONSTRAINT_COMMENT_COLUMN), (id, CONSTRAINT_COMMENT_COLUMN))?;
         }
-        let indexes = source.indexes.iter().skip(usize::from(!source.has_primary_key()));
-        indexes
-            .filter(|_| model.included.contains("indexes"))
-            .try_for_each(|index| self.copy_index(table, model, index))
+        for index in source.declared_indexes().iter().filter(|_| model.included.contains("indexes")) {
+            let at = self.copy_index(source, index, table)?;
+            self.copy_comment(model, (index.id, 0), (table.indexes[at].id, 0))?;
+        }
+        Ok(())
     }
 
-    fn copy_index(&mut self, table: &mut Table, model: &Model, index: &Index) -> Result<()> {
-        let source = &model.table;
-        let positions = |table: &mut Table, list: &[usize]| -> Result<Vec<usize>> {
-            let position = |&at: &usize| match source.columns[at].indexed_expression() {
-                Some(stored) => self.add_indexed_expression(table, &self.reparse(stored, source)?),
-                None => table.column_or_error(&source.columns[at].name),
+    /// Returns the relation that LIKE names. A composite type or a system table is given as a table with its columns.
+    fn find_model(&mut self, name: &ast::ObjectName) -> Result<Arc<Table>> {
+        let parts = rockpool_parser::name::name_parts(name)?;
+        let columns =
+            match (self.find_relation(name)?, self.find_composite_type(&parts), super::find_system_table(&parts)) {
+                (Some(Relation::Table(source) | Relation::View(source)), ..) => {
+                    return self
+                        .require_on_table(source, &[], rockpool_types::Privileges::SELECT)
+                        .map(|()| Arc::clone(source));
+                }
+                (Some(_), ..) => return Err(self.wrong_kind_error(name, "table")),
+                (_, Some(entry), _) => entry.attributes().unwrap_or_default().to_vec(),
+                (.., Some(system)) => {
+                    system.columns.iter().map(|(name, ty)| TableColumn::new(name.to_string(), ty.clone())).collect()
+                }
+                _ => return Err(self.missing_relation_error(name, "relation")),
             };
-            list.iter().map(position).collect()
-        };
-        let (columns, included) = (positions(table, &index.columns)?, positions(table, &index.included)?);
-        if index.primary {
-            self.add_primary_key(table, None, columns)?;
-            table.indexes[0].included = included;
-            return self.copy_comment(model, (index.id, 0), (table.indexes[0].id, 0));
-        }
-        let name = self.choose_constraint_name(table, None, &columns, if index.constraint { "key" } else { "idx" })?;
-        let rebound = index.predicate.as_ref().map(|it| self.bind_index_predicate(table, &self.reparse(it, source)?));
-        let (predicate, id) = (rebound.transpose()?, self.writer.allocate_oid());
-        table.indexes.push(Index { id, name, columns, included, predicate, ..index.clone() });
-        self.copy_comment(model, (index.id, 0), (id, 0))
+        columns.iter().try_for_each(|column| super::table::check_column_type(&column.ty))?;
+        Ok(Arc::new(Table { columns, ..self.new_table(String::new(), parts.join(".")) }))
     }
 
     fn copy_comment(&mut self, model: &Model, from: (u32, u32), to: (u32, u32)) -> Result<()> {

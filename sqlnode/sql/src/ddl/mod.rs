@@ -15,26 +15,35 @@ mod database;
 mod database_options;
 mod domain;
 mod drop;
+mod drop_column;
 mod drop_type;
 mod enum_type;
+mod exclusion;
+mod foreign_key;
 mod generated;
 mod identity;
 mod index;
 mod index_storage;
+mod inheritance;
 mod inverted_index;
 mod job;
 mod like;
+mod names;
 mod partitions;
 mod rekey;
 mod rename;
 mod routines;
 mod row_work;
+mod schema;
 mod schema_elements;
 mod sequence;
+mod statistics;
 mod table;
 mod table_as;
 mod temporary;
 mod truncate;
+mod tuning;
+mod typed_table;
 mod user_type;
 mod using_index;
 mod view;
@@ -55,7 +64,7 @@ use sqlparser::ast::{self, ObjectType, Statement as Ast};
 use rockpool_binder::Binder;
 use rockpool_catalog::session::{CommandTag, SchemaChangeMode, lock_session_state, send_notice};
 use rockpool_catalog::{
-    Catalog, CatalogWriter, Relation, Schema, Sequence, StoredExpr, Table, check_identifier_length,
+    Catalog, CatalogWriter, Relation, Sequence, StoredExpr, Table, check_identifier_length,
 };
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_parser::{Source, Statement, SyntaxTree};
@@ -83,6 +92,12 @@ pub(super) struct Ddl<'a> {
     has_dangling_types: bool,
     /// The objects of several kinds that the statement drops, which may depend on each other.
     dropped_together: std::collections::BTreeSet<u32>,
+    /// The tables and positions of the columns that USING has given new values.
+    converted: Vec<(u32, usize)>,
+    /// The dropped sequences that other columns use, each with the error to report unless CASCADE was given.
+    shared_sequences: std::collections::BTreeMap<u32, Result<()>>,
+    /// The foreign keys that CASCADE drops when the statement ends.
+    cascaded_keys: std::collections::BTreeSet<u32>,
     /// Set while the statement is planned as a job. It then touches no rows, and drops nothing.
     row_work: Option<RowWork>,
 }
@@ -126,7 +141,7 @@ fn run_for_each_object(
             if matches!(object_type, ObjectType::Index | ObjectType::Sequence) {
                 let (parts, path) = (name_parts(name)?, catalog.usable_search_path(runtime.session));
                 let meant = catalog.resolve_relation(&parts, &path)?.map(Relation::id);
-                if reloaded.resolve_relation(&parts, &path)?.is_some_and(|found| Some(found.id()) != meant) {
+                if reloaded.resolve_relation(&parts, &path)?.map(Relation::id) != meant {
                     continue;
                 }
             }
@@ -197,6 +212,9 @@ impl<'a> Ddl<'a> {
             mode,
             has_dangling_types: false,
             dropped_together: Default::default(),
+            cascaded_keys: Default::default(),
+            converted: vec![],
+            shared_sequences: Default::default(),
             row_work: None,
         }
     }
@@ -209,6 +227,8 @@ impl<'a> Ddl<'a> {
 
     fn finish(mut self, tag: CommandTag) -> Result<CommandTag> {
         self.store_access_changes()?;
+        self.drop_cascaded_keys()?;
+        self.drop_defaults_of_shared_sequences()?;
         self.drop_dependents_of_types()?;
         self.writer.version_7_feature.map_or(Ok(()), |what| self.runtime.session.require_version(7, what))?;
         self.writer.version_6_feature.map_or(Ok(()), |what| self.runtime.session.require_version_6(what))?;
@@ -268,6 +288,15 @@ impl<'a> Ddl<'a> {
     }
 }
 
+fn fail<T>(state: SqlState, message: impl Into<String>) -> Result<T> {
+    Err(SqlError::new(state, message))
+}
+
+fn find_system_table(parts: &[String]) -> Option<&'static rockpool_plan::system::SystemTable> {
+    let (name, qualifiers) = parts.split_last()?;
+    rockpool_plan::system::find_table(qualifiers.last().map_or(rockpool_types::PG_CATALOG, String::as_str), name)
+}
+
 fn first_words(text: &str) -> String {
     text.split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
@@ -300,9 +329,26 @@ impl<'a> Ddl<'a> {
     }
 
     fn require_relation(&self, name: &ast::ObjectName) -> Result<&'a Relation> {
-        let message = format!("relation \"{}\" does not exist", name_parts(name)?.join("."));
-        self.find_relation(name)?
-            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(name)))
+        self.find_relation(name)?.ok_or_else(|| self.missing_relation_error(name, "relation"))
+    }
+
+    /// Builds the error for a name that is not in the catalog, which may lack its schema or be a system table's.
+    fn missing_relation_error(&self, name: &ast::ObjectName, noun: &str) -> SqlError {
+        let parts = name_parts(name).unwrap_or_default();
+        let shown = parts.join(".");
+        let (state, message) = match parts.as_slice() {
+            [.., schema, _] if self.catalog.schema(schema).is_none() && schema != rockpool_catalog::TEMPORARY_ALIAS => {
+                (SqlState::INVALID_SCHEMA_NAME, format!("schema \"{schema}\" does not exist"))
+            }
+            _ if find_system_table(&parts).is_some() => {
+                (SqlState::INSUFFICIENT_PRIVILEGE, format!("permission denied: \"{shown}\" is a system catalog"))
+            }
+            _ if self.find_composite_type(&parts).is_some() => {
+                (SqlState::WRONG_OBJECT_TYPE, format!("\"{shown}\" is a composite type"))
+            }
+            _ => (SqlState::UNDEFINED_TABLE, format!("{noun} \"{shown}\" does not exist")),
+        };
+        SqlError::new(state, message).at(self.name_position(name))
     }
 
     /// Builds the error for a relation that is not of the kind that `noun` names.
@@ -360,56 +406,20 @@ impl<'a> Ddl<'a> {
         Ok(Some((schema, name_only)))
     }
 
-    fn create_schema(&mut self, name: &ast::SchemaName, if_not_exists: bool) -> Result<&'static str> {
-        let role = |role: &ast::Ident| match case_fold_ident(role).as_str() {
-            "current_user" | "current_role" if role.quote_style.is_none() => self.role_name(&ast::Owner::CurrentUser),
-            "session_user" if role.quote_style.is_none() => self.role_name(&ast::Owner::SessionUser),
-            name => name.to_owned(),
-        };
-        let (parts, owner) = match name {
-            ast::SchemaName::Simple(name) => (name_parts(name)?, self.runtime.session.user.clone()),
-            ast::SchemaName::NamedAuthorization(name, owner) => (name_parts(name)?, role(owner)),
-            ast::SchemaName::UnnamedAuthorization(owner) => (vec![role(owner)], role(owner)),
-        };
-        self.check_new_schema_owner(&owner)?;
-        let [name] = parts
-            .try_into()
-            .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "a schema name must not be qualified"))?;
-        if if_not_exists && self.catalog.schema(&name).is_some() && !name.starts_with("pg_") {
-            self.send_notice(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
-            return Ok("CREATE SCHEMA");
-        }
-        self.check_new_schema_name(&name)?;
-        let id = self.writer.allocate_oid();
-        self.writer.put_schema(&Schema { id, name, owner })?;
-        Ok("CREATE SCHEMA")
-    }
-
-    fn check_new_schema_name(&self, name: &str) -> Result<()> {
-        check_identifier_length(name)?;
-        if name.starts_with("pg_") {
-            let message = format!("unacceptable schema name \"{name}\"");
-            return Err(SqlError::new(SqlState::RESERVED_NAME, message)
-                .with_detail("The prefix \"pg_\" is reserved for system schemas."));
-        }
-        match self.catalog.schema(name) {
-            Some(_) => Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists"))),
-            None => Ok(()),
-        }
-    }
-
     /// Executes CREATE EXTENSION as a no-op for the few extensions whose supported features are built in.
     fn create_extension(&mut self, create: &ast::CreateExtension) -> Result<&'static str> {
         let name = case_fold_ident(&create.name);
         match name.as_str() {
-            "plpgsql" if !create.if_not_exists => {
+            "plpgsql" | "rockpool" if !create.if_not_exists => {
                 let message = format!("extension \"{name}\" already exists");
                 Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
             }
-            "plpgsql" => {
+            "plpgsql" | "rockpool" => {
                 self.send_notice(SqlState::DUPLICATE_OBJECT, format!("extension \"{name}\" already exists, skipping"));
                 Ok("CREATE EXTENSION")
             }
+            // Exclusion constraints can compare any ordered type without it.
+            "btree_gist" => Ok("CREATE EXTENSION"),
             "uuid-ossp" | "pgcrypto" => {
                 let message =
                     format!("extension \"{name}\" provides only its random UUID functions, which are built in");

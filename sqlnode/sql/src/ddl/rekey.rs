@@ -91,7 +91,7 @@ impl Ddl<'_> {
         (1..table.indexes.len()).try_for_each(|at| self.rebuild_index(table, at))
     }
 
-    fn rebuild_index(&mut self, table: &mut Table, at: usize) -> Result<()> {
+    pub(super) fn rebuild_index(&mut self, table: &mut Table, at: usize) -> Result<()> {
         self.empty_index(table, at)?;
         self.build_index(table, at)
     }
@@ -123,6 +123,13 @@ impl Ddl<'_> {
         if value.has_subquery() {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in transform expression"));
         }
+        // In PostgreSQL every USING reads the row as it was before the statement.
+        let (read, converted) =
+            (value.referenced_columns(), self.converted.iter().filter(|(id, other)| *id == table.id && *other != at));
+        if converted.map(|(_, other)| ColumnId::at_position(*other)).any(|id| read.contains(&id)) {
+            return Err(SqlError::unsupported("USING with a column that the statement has already converted"));
+        }
+        self.converted.extend(using.map(|_| (table.id, at)));
         rockpool_plan::resolve_column_slots(
             &mut Plan::no_rows(ColumnId::all_for_table(&before)),
             &mut [&mut value],
@@ -227,9 +234,7 @@ impl Ddl<'_> {
             };
             for (&child, &other) in key.columns.iter().zip(&key.parent_columns) {
                 let concerned = child == at || (parent.id == table.id && other == at);
-                if concerned
-                    && !super::constraint::fk_types_compatible(&table.columns[child].ty, &parent.columns[other].ty)
-                {
+                if concerned && !self.fk_types_compatible(&table.columns[child].ty, &parent.columns[other].ty) {
                     return refuse(&key.name, (table, child), (parent, other));
                 }
             }
@@ -237,9 +242,7 @@ impl Ddl<'_> {
         for (child, key) in self.catalog.referencing_foreign_keys(before.id).filter(|(child, _)| child.id != before.id)
         {
             for (&column, &other) in key.columns.iter().zip(&key.parent_columns) {
-                if other == at
-                    && !super::constraint::fk_types_compatible(&child.columns[column].ty, &table.columns[other].ty)
-                {
+                if other == at && !self.fk_types_compatible(&child.columns[column].ty, &table.columns[other].ty) {
                     return refuse(&key.name, (child, column), (table, other));
                 }
             }

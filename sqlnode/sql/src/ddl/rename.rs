@@ -11,10 +11,7 @@ impl Ddl<'_> {
     pub(super) fn rename_constraint(&mut self, table: &mut Table, old: &ast::Ident, new: &ast::Ident) -> Result<()> {
         let (old, new) = (case_fold_ident(old), validate_new_identifier(new)?);
         self.require_constraint(table, &old)?;
-        let keys = table.foreign_keys.iter().map(|key| &key.name);
-        let checks = table.checks.iter().map(|check| &check.name);
-        let mut names = keys.chain(checks).chain(table.indexes.iter().map(|index| &index.name));
-        if names.any(|name| *name == new) {
+        if super::names::has_constraint(table, &new) {
             let message = format!("constraint \"{new}\" for relation \"{}\" already exists", table.name);
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
@@ -35,10 +32,7 @@ impl Ddl<'_> {
 
     /// Fails unless the table has a constraint with this name.
     pub(super) fn require_constraint(&self, table: &Table, name: &str) -> Result<()> {
-        let there = table.indexes.iter().any(|index| index.constraint && index.name == name)
-            || table.foreign_keys.iter().any(|key| key.name == name)
-            || table.checks.iter().any(|check| check.name == name);
-        match there {
+        match super::names::has_constraint(table, name) {
             true => Ok(()),
             false => {
                 let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);

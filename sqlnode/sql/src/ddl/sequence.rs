@@ -234,7 +234,11 @@ impl Ddl<'_> {
         check_within_bounds("RESTART", value, sequence)?;
         let moves = restart.is_some() || course(before) != course(sequence);
         if !called && (moves || before.start != sequence.start) {
-            write_position(store, sequence.id, value.saturating_sub(sequence.increment), false)?;
+            match value == sequence.start {
+                // No bigint may precede the start.
+                true => store.delete(rockpool_catalog::sequence_value_key(sequence.id))?,
+                false => write_position(store, sequence.id, value.saturating_sub(sequence.increment), false)?,
+            }
         }
         if moves { write_sequence_epoch(store, sequence.id, self.runtime.random_nonce()) } else { Ok(()) }
     }

@@ -2,16 +2,16 @@
 
 use rockpool_binder::Binder;
 use rockpool_catalog::{
-    Deferral, Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
+    Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
     is_system_column, is_temporary_schema,
 };
 use rockpool_parser::name::name_parts;
-use rockpool_parser::{LIKE_MARKER, UNTYPED_MARKER};
+use rockpool_parser::{UNTYPED_MARKER, type_of_typed_table};
 use rockpool_plan::{Expr, Position, SequenceCall, encode_stored_expr};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, ColumnOption};
 
-use super::{Ddl, validate_new_identifier};
+use super::{Ddl, fail, validate_new_identifier};
 
 /// Name of the hidden key column of a table without a primary key.
 const HIDDEN_ROW_ID_COLUMN: &str = "rowid";
@@ -24,33 +24,43 @@ pub(super) fn row_id_column() -> TableColumn {
 impl Ddl<'_> {
     pub(super) fn create_table(&mut self, create: &ast::CreateTable) -> Result<&'static str> {
         let Some(mut table) = self.start_table(create)? else { return Ok("CREATE TABLE") };
-        let (parent, mut models) = (self.start_partition(&mut table, create)?, Vec::new());
-        for column in create.columns.iter().filter(|_| parent.is_none()) {
+        let (parents, mut models) = (self.start_child(&mut table, create)?, Vec::new());
+        let parent = self.add_given_columns(&mut table, create)?;
+        for column in create.columns.iter().filter(|_| create.partition_of.is_none()) {
             match self.add_like_columns(&mut table, column)? {
                 Some(model) => models.push(model),
                 None => self.add_column(&mut table, column)?,
             }
         }
         self.add_generation_expressions(&mut table, &create.columns)?;
-        for column in create.columns.iter().filter(|column| !column.name.value.starts_with(LIKE_MARKER)) {
-            self.add_column_constraints(&mut table, column)?;
-        }
+        self.finish_child(&mut table, &parents, &create.columns)?;
         models.iter().try_for_each(|model| self.add_like_constraints(&mut table, model))?;
-        for constraint in &create.constraints {
-            self.add_table_constraint(&mut table, constraint)?;
-        }
+        let of_columns =
+            create.columns.iter().map(super::constraint::constraints_of_column).collect::<Result<Vec<_>>>()?;
+        self.add_constraints(&mut table, of_columns.into_iter().flatten().chain(create.constraints.clone()).collect())?;
         self.finish_partitioning(&mut table, create, parent.as_ref())?;
         add_row_id_key(&mut table);
         self.writer.put_table(&table)?;
         Ok("CREATE TABLE")
     }
 
+    /// Adds the columns of a partition or typed table. Returns the parent of a partition.
+    fn add_given_columns(&mut self, table: &mut Table, create: &ast::CreateTable) -> Result<Option<Table>> {
+        let parent = match (type_of_typed_table(create), &create.partition_of) {
+            (Some(ty), _) => self.add_columns_of_type(table, &ty).map(|()| None)?,
+            (None, Some(name)) => Some(self.table_for_update(name)?),
+            (None, None) => return Ok(None),
+        };
+        parent.iter().try_for_each(|parent| self.inherit_columns(parent, 0, table))?;
+        self.apply_column_options(table, create).map(|()| parent)
+    }
+
     /// Returns the empty definition that CREATE TABLE starts from, or `None` if IF NOT EXISTS skips the statement.
     pub(super) fn start_table(&mut self, create: &ast::CreateTable) -> Result<Option<Table>> {
         reject_unsupported_clauses(create)?;
         let has_key = self.source.extracted_clauses().partition_by(&create.name).is_some();
-        if create.query.is_some() && (has_key || create.partition_of.is_some()) {
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "CREATE TABLE AS cannot define partitions"));
+        if create.query.is_some() && (has_key || create.inherits.is_some() || create.partition_of.is_some()) {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "CREATE TABLE AS cannot have parents or partitions"));
         }
         let place = self.resolve_new_relation_name(&create.name, create.if_not_exists, create.temporary)?;
         let Some((schema, name)) = place else { return Ok(None) };
@@ -63,7 +73,8 @@ impl Ddl<'_> {
             Some(ast::OnCommit::DeleteRows) => OnCommit::DeleteRows,
             Some(ast::OnCommit::Drop) => OnCommit::Drop,
         };
-        Ok(Some(Table { on_commit, ..self.new_table(schema, name) }))
+        let mut table = Table { on_commit, ..self.new_table(schema, name) };
+        self.tune_new_table(&mut table, create).map(|()| Some(table))
     }
 
     /// Creates a table definition with no columns and an empty primary index.
@@ -81,21 +92,12 @@ impl Ddl<'_> {
             job: None,
             view: None,
             on_commit: OnCommit::PreserveRows,
+            parents: vec![],
+            of_type: None,
+            tuning: Default::default(),
         };
         // The primary index is always first, regardless of declaration order.
-        table.indexes.push(Index {
-            id: self.writer.allocate_oid(),
-            name: String::new(),
-            columns: vec![],
-            unique: true,
-            primary: true,
-            constraint: false,
-            predicate: None,
-            forms: vec![],
-            included: vec![],
-            deferral: Deferral::Never,
-            nulls_not_distinct: false,
-        });
+        table.indexes.push(Index { id: self.writer.allocate_oid(), unique: true, primary: true, ..Index::default() });
         table
     }
 
@@ -106,17 +108,16 @@ impl Ddl<'_> {
         if matches!(&def.data_type, ast::DataType::Custom(ty, _) if name_parts(ty)? == [UNTYPED_MARKER]) {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("column \"{name}\" needs a type")).at(place));
         }
-        check_new_column(table, &name).map_err(|error| error.at(place))?;
+        let at = check_column_options(def)
+            .and_then(|()| Self::place_for_column(table, &name))
+            .map_err(|error| error.at(place))?;
         let mut column = TableColumn::new(name, Type::Text);
         let serial = serial_type(&def.data_type);
         column.ty = match &serial {
             Some(ty) => ty.clone(),
             None => self.binder().bind_type(&def.data_type).map_err(|error| error.at(place))?,
         };
-        if matches!(column.ty, Type::Int2vector | Type::Oidvector | Type::NodeTree) {
-            return Err(SqlError::unsupported(format!("a column of type {}", column.ty)).at(place));
-        }
-        let at = table.columns.len();
+        check_column_type(&column.ty).map_err(|error| error.at(place))?;
         if serial.is_some() {
             column.not_null = true;
             column.default = Some(self.create_owned_sequence(table, &column, at, None, &[])?);
@@ -141,8 +142,7 @@ impl Ddl<'_> {
                 _ => {}
             }
         }
-        table.columns.push(column);
-        Ok(())
+        self.put_column(table, at, column)
     }
 
     /// Binds a column default of the given type. Returns `None` for NULL, which equals having no default.
@@ -177,10 +177,9 @@ impl Ddl<'_> {
             let message = "identity column type must be smallint, integer, or bigint";
             return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
-        let base = format!("{}_{}_seq", table.name, column.name);
-        let taken: Vec<String> =
-            self.created_sequences.iter().map(|sequence| &sequence.name).chain([&table.name]).cloned().collect();
-        let name = name.unwrap_or_else(|| self.catalog.unused_name(&table.schema, &base, &taken));
+        let name = name.unwrap_or_else(|| {
+            super::names::default_name(&table.name, &column.name, "seq", |name| self.is_relation_name(table, name))
+        });
         let mut sequence = self.build_sequence(table.schema.clone(), name, &column.ty, options)?;
         sequence.owned_by = Some((table.id, at));
         self.writer.put_sequence(&sequence, self.runtime.random_nonce())?;
@@ -242,36 +241,42 @@ fn serial_type(ty: &ast::DataType) -> Option<Type> {
     }
 }
 
-/// Accepts PostgreSQL's page layout and vacuum options, which are ignored, and refuses others.
-pub(super) fn check_storage_option(name: &str) -> Result<()> {
-    let name = name.trim_start_matches("toast.");
-    let known = matches!(name, "fillfactor" | "parallel_workers" | "toast_tuple_target" | "deduplicate_items")
-        || ["autovacuum_", "vacuum_", "log_autovacuum_"].iter().any(|prefix| name.starts_with(prefix));
-    if known { Ok(()) } else { Err(SqlError::unsupported(format!("the option {name}"))) }
+pub(super) fn check_column_type(ty: &Type) -> Result<()> {
+    match ty.element().unwrap_or(ty) {
+        _ if matches!(ty, Type::Int2vector | Type::Oidvector | Type::NodeTree) => {
+            Err(SqlError::unsupported(format!("a column of type {ty}")))
+        }
+        Type::Record | Type::Void | Type::Unknown => {
+            fail(SqlState::INVALID_TABLE_DEFINITION, format!("a column cannot have pseudo-type {ty}"))
+        }
+        _ => Ok(()),
+    }
 }
 
-fn is_storage_option(option: &ast::SqlOption) -> bool {
-    let ast::SqlOption::KeyValue { key, value } = option else { return false };
-    let key = key.value.to_lowercase();
-    check_storage_option(&key).is_ok() || (key == "oids" && value.to_string().eq_ignore_ascii_case("false"))
+/// Rejects options that contradict each other.
+fn check_column_options(def: &ast::ColumnDef) -> Result<()> {
+    let count = |test: fn(&ColumnOption) -> bool| def.options.iter().filter(|it| test(&it.option)).count();
+    let serial = usize::from(serial_type(&def.data_type).is_some());
+    let not_null = serial
+        + count(|it| matches!(it, ColumnOption::NotNull | ColumnOption::Generated { generation_expr: None, .. }));
+    let problem = match serial + count(|it| matches!(it, ColumnOption::Default(_) | ColumnOption::Generated { .. })) {
+        2.. => "more than one default, identity or generation expression",
+        _ if not_null > 0 && count(|it| *it == ColumnOption::Null) > 0 => "conflicting NULL/NOT NULL declarations",
+        _ => return Ok(()),
+    };
+    fail(SqlState::SYNTAX_ERROR, format!("{problem} for column \"{}\"", def.name.value))
 }
 
 /// Rejects unsupported table options, including those of other SQL dialects, so that none is silently ignored.
 fn reject_unsupported_clauses(create: &ast::CreateTable) -> Result<()> {
-    let options = match &create.table_options {
-        ast::CreateTableOptions::None => false,
-        ast::CreateTableOptions::With(options) => !options.iter().all(is_storage_option),
-        _ => true,
-    };
     let extras = [
         (create.transient || create.volatile, "this kind of table"),
         (create.or_replace, "CREATE OR REPLACE TABLE"),
         (create.external || create.dynamic || create.iceberg, "this kind of table"),
         (create.like.is_some() || create.clone.is_some(), "CREATE TABLE LIKE"),
-        (create.inherits.is_some(), "inheritance"),
         (create.partition_by.is_some(), "this form of PARTITION BY"),
         (create.without_rowid || create.strict, "this table option"),
-        (options || create.comment.is_some() || create.order_by.is_some(), "this table option"),
+        (create.comment.is_some() || create.order_by.is_some(), "this table option"),
         (create.primary_key.is_some() || create.cluster_by.is_some(), "this table option"),
         (create.clustered_by.is_some() || create.location.is_some(), "this table option"),
     ];

@@ -1,6 +1,6 @@
 //! Executes TRUNCATE.
 
-use rockpool_catalog::Table;
+use rockpool_catalog::{Table, is_temporary_schema};
 use rockpool_types::{Privileges, Result, SqlError, SqlState};
 use sqlparser::ast;
 
@@ -15,47 +15,59 @@ impl Ddl<'_> {
         }
     }
 
-    pub(super) fn truncate(&mut self, truncate: &ast::Truncate) -> Result<&'static str> {
-        if truncate.partitions.is_some() || truncate.if_exists || truncate.on_cluster.is_some() {
-            return Err(SqlError::unsupported("this form of TRUNCATE"));
-        }
-        let mut tables: Vec<Table> = Vec::new();
+    /// Returns the named tables with their descendants, which the privilege on a named table covers.
+    fn truncated_tables(&self, truncate: &ast::Truncate) -> Result<Vec<Table>> {
+        let (mut tables, own) = (Vec::<Table>::new(), self.runtime.session.temporary_schema());
         for target in &truncate.table_names {
-            let table = self.table_for_update(&target.name)?;
-            if self.catalog.partitions.is_partitioned(table.id)
-                && self.source.extracted_clauses().follows_only(&target.name)
-            {
+            let (table, only) =
+                (self.table_for_update(&target.name)?, self.source.extracted_clauses().follows_only(&target.name));
+            if only && self.catalog.partitions.is_partitioned(table.id) {
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table"));
             }
-            if tables.iter().all(|listed| listed.id != table.id) {
-                tables.push(table);
+            self.require_on_table(&table, &[], Privileges::TRUNCATE)?;
+            for member in
+                self.catalog.table_and_descendants(table.id).into_iter().filter(|it| !only || it.id == table.id)
+            {
+                let is_visible = !is_temporary_schema(&member.schema) || own.as_ref() == Some(&member.schema);
+                if is_visible && tables.iter().all(|listed| listed.id != member.id) {
+                    tables.push(Table::clone(member));
+                }
             }
         }
-        let (mut tables, mut next) = (self.catalog.with_partitions(&tables), 0);
+        Ok(tables)
+    }
+
+    /// Adds the tables that reference the listed ones, directly or not. Without `cascade`, fails if there are any.
+    fn add_referencing_tables(&self, tables: &mut Vec<Table>, cascade: bool) -> Result<()> {
+        let (named, mut next) = (tables.len(), 0);
         while next < tables.len() {
-            let referrers: Vec<Table> =
-                self.catalog.foreign_keys_to_rows(tables[next].id).map(|(child, _)| child.as_ref().clone()).collect();
-            for child in referrers {
+            for (child, _) in self.catalog.foreign_keys_to_rows(tables[next].id) {
                 if tables.iter().any(|table| table.id == child.id) {
                     continue;
                 }
-                if !matches!(truncate.cascade, Some(ast::CascadeOption::Cascade)) {
+                if !cascade {
                     let message = "cannot truncate a table referenced in a foreign key constraint";
                     return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                         .with_detail(format!("Table \"{}\" references \"{}\".", child.name, tables[next].name)));
                 }
-                tables.push(child);
+                tables.push(Table::clone(child));
             }
             next += 1;
         }
-        // A privilege on a partitioned table covers its partitions.
-        let is_covered = |table: &Table| {
-            self.catalog.partitions.parent(table.id).is_some_and(|id| tables.iter().any(|it| it.id == id))
-        };
-        tables
+        let is_covered =
+            |table: &Table| tables.iter().any(|it| self.catalog.partitions.parent(table.id) == Some(it.id));
+        tables[named..]
             .iter()
             .filter(|it| !is_covered(it))
-            .try_for_each(|it| self.require_on_table(it, &[], Privileges::TRUNCATE))?;
+            .try_for_each(|it| self.require_on_table(it, &[], Privileges::TRUNCATE))
+    }
+
+    pub(super) fn truncate(&mut self, truncate: &ast::Truncate) -> Result<&'static str> {
+        if truncate.partitions.is_some() || truncate.if_exists || truncate.on_cluster.is_some() {
+            return Err(SqlError::unsupported("this form of TRUNCATE"));
+        }
+        let mut tables = self.truncated_tables(truncate)?;
+        self.add_referencing_tables(&mut tables, matches!(truncate.cascade, Some(ast::CascadeOption::Cascade)))?;
         for table in &mut tables {
             rockpool_catalog::require_no_job(table)?;
             self.respect_table_locks(table)?;

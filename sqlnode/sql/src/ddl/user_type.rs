@@ -130,7 +130,8 @@ impl<'a> Ddl<'a> {
                 self.change_domain(Some(entry.id), &entry.name, domain, change)?
             }
             (TypeAction::Attributes(changes), TypeDefinition::Composite(attributes)) => {
-                changes.iter().try_for_each(|change| self.change_attribute(attributes, &entry.name, change))?;
+                changes.iter().try_for_each(|(change, _)| self.change_attribute(attributes, &entry.name, change))?;
+                self.alter_typed_tables(entry.id, changes)?;
                 let mut dropped = (1..).zip(attributes).filter(|(_, attribute)| attribute.dropped);
                 dropped.try_for_each(|(number, _)| self.writer.put_comment(entry.id, number, None))?;
             }

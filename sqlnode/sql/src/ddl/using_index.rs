@@ -1,12 +1,12 @@
 //! Executes `ADD CONSTRAINT ... USING INDEX`, which turns a unique index into a constraint.
 
-use rockpool_catalog::{Deferral, Table};
+use rockpool_catalog::{Deferral, Index, Table};
 use rockpool_parser::name::case_fold_ident;
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast;
 
 use super::Ddl;
-use super::constraint::{deferral_from_ast, reject_deferrable_primary_key};
+use super::constraint::deferral_from_ast;
 
 impl Ddl<'_> {
     pub(super) fn add_constraint_using_index(
@@ -17,29 +17,24 @@ impl Ddl<'_> {
     ) -> Result<()> {
         let at = self.find_convertible_index(table, &case_fold_ident(&given.index_name))?;
         let name = match given.name.as_ref().map(case_fold_ident).filter(|name| *name != table.indexes[at].name) {
-            // The name may be that of a key which an earlier action of the statement dropped.
-            Some(name)
-                if self
-                    .catalog
-                    .table_by_id(table.id)
-                    .is_some_and(|it| it.indexes.iter().any(|old| old.name == name)) =>
-            {
-                self.choose_constraint_name(table, Some(name), &[], "")?
-            }
             Some(name) => self.choose_constraint_name(table, Some(name), &[], "key")?,
             None => table.indexes[at].name.clone(),
         };
-        if primary {
-            reject_deferrable_primary_key(&given.characteristics)?;
-            // Rows are stored under their primary key, so the index cannot be reused.
+        let deferral = deferral_from_ast(&given.characteristics)?;
+        if primary || deferral != Deferral::Never {
+            // The keys of these are stored differently, so the index cannot be reused.
             let index = table.indexes.remove(at);
+            if deferral != Deferral::Never {
+                self.release_foreign_keys(
+                    table,
+                    ("index", &index.name),
+                    |key| index.can_be_referenced_by(&key.parent_columns),
+                    false,
+                )?;
+            }
             self.discard_index(table.id, index.id)?;
-            self.add_primary_key(table, None, index.columns)?;
-            (table.indexes[0].name, table.indexes[0].included) = (name, index.included);
-            return Ok(());
-        }
-        if deferral_from_ast(&given.characteristics)? != Deferral::Never {
-            return Err(SqlError::unsupported("a deferrable constraint USING INDEX"));
+            let at = self.add_index(table, Some(name), Index { primary, deferral, constraint: true, ..index })?;
+            return if at == 0 { Ok(()) } else { self.build_index(table, at) };
         }
         (table.indexes[at].name, table.indexes[at].constraint) = (name, true);
         Ok(())

@@ -13,7 +13,6 @@ use rockpool_types::{Result, SqlError, SqlState, quote_identifier};
 use sqlparser::tokenizer::{Span, Token};
 
 use super::Ddl;
-use super::table::check_storage_option;
 use super::table_as::add_query_columns;
 
 /// Returns the query that `CREATE RECURSIVE VIEW` stands for, around the text of the written one.
@@ -130,8 +129,15 @@ impl Ddl<'_> {
             }
             _ => self.require_free_name(&table.schema, &table.name)?,
         }
+        if flags.materialized {
+            self.set_storage_parameters(&mut table, &create.options, false)?;
+        }
         self.set_view_security(&table, &create.options, true);
-        let updatable = !flags.materialized && self.binder().is_updatable_view(&table);
+        let writable = if flags.materialized { vec![] } else { self.binder().updatable_columns(&table) };
+        let updatable = writable.contains(&true);
+        if self.has_version_7() {
+            table.columns.iter_mut().zip(writable).for_each(|(column, writable)| column.read_only = !writable);
+        }
         if let Some(view) = table.view.as_mut().map(Arc::make_mut) {
             view.updatable = updatable;
             require_updatable_for_check(view)?;
@@ -167,7 +173,7 @@ impl Ddl<'_> {
         bind_new_view(create, &mut written)?;
         let (checked, touched) = (written.finish().1, binder.finish().1);
         if touched.iter().any(|access| !checked.contains(access)) {
-            return Err(SqlError::unsupported("a view whose query uses ONLY or TABLE as a name"));
+            return Err(SqlError::unsupported("a view whose query uses TABLE as a name"));
         }
         // A job may be about to drop or convert a column that the view reads.
         sources
@@ -187,9 +193,8 @@ impl Ddl<'_> {
             materialized,
             populated,
         };
-        match materialized {
-            true => create.options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
-            false => apply_view_options(&mut view, &create.options)?,
+        if !materialized {
+            apply_view_options(&mut view, &create.options)?;
         }
         Ok((view, columns))
     }
@@ -232,12 +237,7 @@ impl Ddl<'_> {
                 }
                 _ if word(before, &["AS"]) || is(before, &Token::Period) => {}
                 _ if word(at, &["TABLE"]) => edits.push((range.clone(), "SELECT * FROM".to_owned())),
-                _ if word(at, &["ONLY"]) && !word(before, &["ROW", "ROWS"]) && !is(at + 1, &Token::LParen) => {
-                    edits.push((
-                        range.start..tokens.get(at + 1).map_or(range.end, |(_, next)| next.start),
-                        String::new(),
-                    ));
-                }
+
                 _ => {}
             }
         }
@@ -291,6 +291,23 @@ impl Ddl<'_> {
         self.fill_table(table, binder, query)
     }
 
+    /// Drops the views whose GROUP BY relied on the primary key that a table has lost. Without `cascade`, fails instead.
+    pub(super) fn drop_views_of_primary_key(&mut self, table: &Table, name: &str, cascade: bool) -> Result<()> {
+        let mut after = self.catalog.clone();
+        after.replace_table(table.clone());
+        let is_ungrouped = |catalog: &rockpool_catalog::Catalog, view: &Table| {
+            let bound =
+                Binder::new(catalog, self.runtime.session, self.runtime, self.source, &[]).bind_view_query(view);
+            bound.is_err_and(|error| error.state == SqlState::GROUPING_ERROR)
+        };
+        let readers = self.catalog.views().filter(|(_, view)| view.dependencies().any(|id| id == table.id));
+        let views: Vec<Table> = readers
+            .map(|(view, _)| Table::clone(view))
+            .filter(|view| is_ungrouped(&after, view) && !is_ungrouped(self.catalog, view))
+            .collect();
+        self.drop_dependent_views(&views, ("constraint", name), cascade)
+    }
+
     /// Returns the views that read a column.
     fn views_of_column(&self, table: &Table, at: usize) -> Vec<Table> {
         let readers = self.catalog.views().filter(|(_, view)| view.reads_column(table.id, at));
@@ -307,16 +324,19 @@ impl Ddl<'_> {
 
     /// Drops the views that read a column which is being dropped. Without `cascade`, fails if there are any.
     pub(super) fn drop_views_of_column(&mut self, table: &Table, at: usize, cascade: bool) -> Result<()> {
-        let views = self.views_of_column(table, at);
+        let column = format!("{} of table {}", table.columns[at].name, table.name);
+        self.drop_dependent_views(&self.views_of_column(table, at), ("column", &column), cascade)
+    }
+
+    fn drop_dependent_views(&mut self, views: &[Table], (noun, name): (&str, &str), cascade: bool) -> Result<()> {
         let Some(first) = views.first() else { return Ok(()) };
         if !cascade {
-            let column = format!("{} of table {}", table.columns[at].name, table.name);
-            let detail = format!("{} {} depends on column {column}", first.kind_name(), first.name);
-            return Err(super::drop::dependent_objects_error("column", &column, detail));
+            let detail = format!("{} {} depends on {noun} {name}", first.kind_name(), first.name);
+            return Err(super::drop::dependent_objects_error(noun, name, detail));
         }
         self.forbid_job();
-        self.notice_cascade(&views);
-        self.drop_relations(&views, &[], true)
+        self.notice_cascade(views);
+        self.drop_relations(views, &[], true)
     }
 }
 
@@ -330,7 +350,9 @@ fn check_concurrent_refresh(table: &Table, refresh: &Refresh) -> Result<()> {
         let message = "CONCURRENTLY and WITH NO DATA options cannot be used together";
         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
-    if table.indexes.iter().skip(1).any(|index| index.unique && index.predicate.is_none()) {
+    let are_plain = |columns: &[usize]| columns.iter().all(|at| !table.columns[*at].hidden);
+    if table.indexes.iter().skip(1).any(|index| index.unique && are_plain(&index.columns) && index.predicate.is_none())
+    {
         return Ok(());
     }
     let message = format!("cannot refresh materialized view \"{}.{}\" concurrently", table.schema, table.name);

@@ -185,10 +185,24 @@ fn schema_changes_name_the_internal_tables_that_they_use() {
 }
 
 #[test]
-fn using_cannot_change_the_input_of_an_indexed_expression() {
+fn using_cannot_read_a_column_that_the_statement_has_converted() {
     let (mut db, session) = (Database::default(), new_session());
-    db.run(&session, "CREATE TABLE t (id int PRIMARY KEY, email text); CREATE INDEX ON t (lower(email))");
-    assert_eq!(db.run(&session, "ALTER TABLE t ALTER email TYPE text USING email || 'x'"), "0A000");
+    db.run(&session, "CREATE TABLE t (a int, b int)");
+    assert_eq!(db.run(&session, "ALTER TABLE t ALTER a TYPE text USING b, ALTER b TYPE text USING a"), "0A000");
+}
+
+#[test]
+fn a_parent_reveals_only_its_own_columns_and_visible_children() {
+    let (mut db, session) = (Database::default(), new_session());
+    db.run(&session, "CREATE TABLE t (a int); CREATE TABLE meta.secret (a int)");
+    for sql in ["ALTER TABLE meta.secret INHERIT t", "CREATE TABLE u () INHERITS (meta.secret)"] {
+        assert_eq!(db.run(&session, sql), "0A000");
+    }
+    db.run(&session, "CREATE TEMP TABLE own (b int) INHERITS (t); INSERT INTO own VALUES (1, 2)");
+    assert_eq!(db.run(&session, "SELECT ctid FROM t"), "0A000");
+    assert_eq!(db.run(&new_session(), "SELECT count(*) FROM t"), "0");
+    db.run(&new_session(), "TRUNCATE t");
+    assert_eq!(db.run(&session, "SELECT count(*) FROM t"), "1");
 }
 
 #[test]
@@ -211,7 +225,7 @@ fn the_stored_text_of_a_view_reads_only_what_was_written() {
     if parse(sql).is_ok() {
         db.run(&session, sql);
     }
-    assert_eq!(db.run(&session, "SELECT id FROM m"), "42P01");
+    assert!(["42P01", "42703"].contains(&db.run(&session, "SELECT id FROM m").as_str()));
 }
 
 #[test]

@@ -74,6 +74,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             zoned_time::VERSION_6_FUNCTIONS,
         ],
         &[
+            system::UPDATABILITY_FUNCTIONS,
             super::acl::VERSION_7_FUNCTIONS,
             super::routine::VERSION_7_FUNCTIONS,
             super::enums::VERSION_7_FUNCTIONS,

@@ -80,8 +80,17 @@ fn always_null(_: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Null)
 }
 
-fn always_zero(_: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Int4(0))
+fn relation_is_updatable(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(Value::Int4(call.context.catalog.updatability(int_arg(&a[0]) as u32, None, a[1] == Value::Bool(true))))
+}
+
+pub(super) const UPDATABILITY_FUNCTIONS: &[Entry] =
+    &[Entry::scalar("pg_column_is_updatable", "regclass int2 bool", "bool", column_is_updatable).stable()];
+
+fn column_is_updatable(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    const UPDATE_AND_DELETE: i32 = 4 | 16;
+    let bits = call.context.catalog.updatability(int_arg(&a[0]) as u32, a[1].as_i64(), a[2] == Value::Bool(true));
+    Ok(Value::Bool(bits & UPDATE_AND_DELETE == UPDATE_AND_DELETE))
 }
 
 fn expression(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -314,7 +323,7 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_get_function_arguments", "oid", "text", function_arguments).stable(),
     Entry::scalar("pg_get_function_identity_arguments", "oid", "text", super::routine::identity_arguments).stable(),
     Entry::scalar("pg_relation_is_publishable", "regclass", "bool", always_false).stable(),
-    Entry::scalar("pg_relation_is_updatable", "regclass bool", "int4", always_zero).stable(),
+    Entry::scalar("pg_relation_is_updatable", "regclass bool", "int4", relation_is_updatable).stable(),
     Entry::scalar("pg_is_in_recovery", "", "bool", always_false).stable(),
     Entry::scalar("pg_is_wal_replay_paused", "", "bool", not_in_recovery).stable(),
     Entry::scalar("pg_get_wal_replay_pause_state", "", "text", not_in_recovery).stable(),

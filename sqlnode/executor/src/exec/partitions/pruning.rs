@@ -17,15 +17,16 @@ use crate::exec::spans::{NULL_KEY_TAG, Span, spans_for_key_part};
 const KEYS_MAX: usize = 10_000;
 
 /// For each constrained column, the sorted and disjoint ranges that its encoded value lies in.
-type Allowed<'a> = BTreeMap<&'a str, Vec<Span>>;
+pub(super) type Allowed<'a> = BTreeMap<&'a str, Vec<Span>>;
+
+pub(super) fn allowed_values<'a>(scan: &'a Scan, env: Env<'_>, ctx: &Context<'_>) -> Result<Allowed<'a>> {
+    let columns = scan.pruning.columns.iter().map(|at| &scan.table.columns[*at]).zip(&scan.pruning.path.parts);
+    columns.map(|(column, part)| Ok((column.name.as_str(), spans_for_key_part(part, &column.ty, env, ctx)?))).collect()
+}
 
 /// Returns the leaves to read, in the order of their bounds.
 pub(super) fn leaves_to_scan<'a>(scan: &'a Scan, env: Env<'_>, ctx: &Context<'a>) -> Result<Vec<&'a Table>> {
-    let (catalog, mut allowed) = (ctx.runtime.catalog, Allowed::new());
-    for (at, part) in scan.pruning.columns.iter().zip(&scan.pruning.path.parts) {
-        let column = &scan.table.columns[*at];
-        allowed.insert(&column.name, spans_for_key_part(part, &column.ty, env, ctx)?);
-    }
+    let (catalog, allowed) = (ctx.runtime.catalog, allowed_values(scan, env, ctx)?);
     let (mut open, mut leaves) = (vec![scan.table.as_ref()], Vec::new());
     while let Some(table) = open.pop() {
         ctx.runtime.count_row_and_check_cancel()?;

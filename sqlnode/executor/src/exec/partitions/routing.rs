@@ -9,8 +9,10 @@ use rockpool_plan::env::{Context, Definitions};
 use rockpool_plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolve_exprs};
 use rockpool_types::{Result, SqlError, SqlState, Value, encode_text};
 
+use super::inheritance::{member_row, origin_of, union_row};
 use crate::exec::eval_row;
-use crate::exec::foreign_keys::{cast_to_key_type, key_values, referenced_table};
+use crate::exec::foreign_keys::{key_values, referenced_table};
+use crate::exec::key_types::cast_to_key_type;
 
 /// A row, with the member of the tree whose column positions it has.
 pub(crate) type TableRow<'a> = (&'a Table, &'a [Value]);
@@ -36,6 +38,12 @@ pub(super) fn unmatched_value(table: &Table, at: usize) -> Value {
 
 /// Rearranges a row for another member of its tree. Indexed expressions are left NULL.
 pub(in crate::exec) fn convert_row((from, row): TableRow<'_>, to: &Table) -> Row {
+    if from.is_union() {
+        return member_row((from, row), to);
+    }
+    if to.is_union() {
+        return union_row((from, row), to);
+    }
     let value =
         |at: usize| matching_position(to, at, from).map_or_else(|| unmatched_value(to, at), |own| row[own].clone());
     (0..to.columns.len()).map(value).collect()
@@ -91,7 +99,7 @@ pub fn is_within_bounds(mut partition: u32, row: TableRow<'_>, ctx: &Context<'_>
 fn descend<'a>(row: TableRow<'_>, ctx: &Context<'a>) -> Result<&'a Arc<Table>> {
     let catalog = ctx.runtime.catalog;
     let table_by_id = |id| catalog.table_by_id(id).ok_or_else(|| SqlError::corrupted("a partition has no table"));
-    let mut table = table_by_id(row.0.id)?;
+    let mut table = table_by_id(origin_of(row).map_or(row.0.id, |(id, _)| id))?;
     while let Some(partitioning) = catalog.partitions.partitioning(table.id)
         && let Some(id) = partitioning.find(&partition_key(table, partitioning, row, ctx)?)
     {

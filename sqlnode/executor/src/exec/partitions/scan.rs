@@ -24,6 +24,9 @@ pub(in crate::exec) fn open_partitioned_scan<'a>(
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
 ) -> Result<Rows<'a>> {
+    if scan.table.is_union() {
+        return super::inheritance::open_union_scan(scan, frame, ctx);
+    }
     let (table, env) = (&scan.table, Env::new(&[], frame));
     let (index, mut spans) = match &scan.access {
         Access::Full | Access::Inverted(_) => (0, vec![Span::whole_index(table, table.primary_index())]),

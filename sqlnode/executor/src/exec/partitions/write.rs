@@ -4,15 +4,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rockpool_catalog::session::Row;
-use rockpool_catalog::{Table, row_storage_key};
+use rockpool_catalog::{ForeignKey, Table, row_storage_key};
 use rockpool_plan::env::{Context, Runtime};
 use rockpool_plan::{Expr, RowChecks};
 use rockpool_types::{LockReason, Result, SqlError, SqlState, Store, Value};
 
 use super::routing::{convert_row, find_leaf, is_within_bounds};
 use crate::exec::dml::{
-    compute_generated, ensure_unused_row_id, format_failing_row, only_keys_compete, put_row, remove_row,
-    update_in_place,
+    check_row_constraints, compute_generated, ensure_unused_row_id, format_failing_row, only_keys_compete, put_row,
+    remove_row, update_in_place,
 };
 use crate::exec::eval_constant;
 use crate::exec::foreign_keys::ForeignChecks;
@@ -39,19 +39,20 @@ fn checks_of(leaf: &Table, runtime: &Runtime<'_>) -> Result<Rc<RowChecks>> {
 fn to_leaf(table: &Table, row: &[Value], store: &dyn Store, runtime: &Runtime<'_>) -> Result<LeafRow> {
     let ctx = Context::new(store, runtime);
     let leaf = find_leaf((table, row), &ctx)?;
+    super::inheritance::check_origin((table, row), leaf)?;
     let (checks, mut row) = (checks_of(leaf, runtime)?, convert_row((table, row), leaf));
     compute_generated(&checks, &mut row, &ctx)?;
     Ok(LeafRow { table: Arc::clone(leaf), checks, row })
 }
 
-/// Routes a row to its leaf. Returns `None` if the table is not partitioned.
+/// Routes a row to its leaf. Returns `None` if the table stores all its rows itself.
 pub(in crate::exec) fn route(
     table: &Table,
     row: &[Value],
     store: &dyn Store,
     runtime: &Runtime<'_>,
 ) -> Result<Option<LeafRow>> {
-    runtime.catalog.partitions.is_partitioned(table.id).then(|| to_leaf(table, row, store, runtime)).transpose()
+    runtime.catalog.routes_rows(table).then(|| to_leaf(table, row, store, runtime)).transpose()
 }
 
 /// Routes the old and the new row of ON CONFLICT DO UPDATE, which must share their leaf.
@@ -106,6 +107,33 @@ pub(in crate::exec) fn check_bounds(table: &Table, row: &Row, ctx: &Context<'_>)
     .with_table(&table.schema, &table.name))
 }
 
+/// Writes the change of a foreign key action if it takes the row to another partition. Returns false if it does not.
+pub(in crate::exec) fn move_referencing_row(
+    key: &ForeignKey,
+    leaf: &Table,
+    (old, new): (&Row, &Row),
+    foreign: &mut ForeignChecks<'_>,
+    store: &mut dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<bool> {
+    let (catalog, ctx) = (runtime.catalog, Context::new(&*store, runtime));
+    let declaring = catalog.partitions.lineage(leaf.id).zip(catalog.partitions.lineage(key.id)).skip(1).last();
+    let Some(table) = declaring.and_then(|(id, _)| catalog.table_by_id(id)) else { return Ok(false) };
+    if is_within_bounds(leaf.id, (leaf, new), &ctx)? {
+        return Ok(false);
+    }
+    let (old, new) = (convert_row((leaf, old), table), convert_row((leaf, new), table));
+    let target = to_leaf(table, &new, ctx.store, runtime)?;
+    let mut involved = [leaf.id, target.table.id].into_iter().flat_map(|id| catalog.partitions.lineage(id));
+    if involved.any(|id| !catalog.routines.triggers_of(id).is_empty()) {
+        return Err(SqlError::unsupported("a foreign key action that moves a row between partitions with triggers"));
+    }
+    check_row_constraints(&target.table, &target.checks, &target.row, &ctx)?;
+    let mut change = RowQueue::default();
+    change.push(table, (old, Some(new)), ctx.store, runtime)?;
+    write_updates_to_leaves(table, change, foreign, store, runtime).map(|()| true)
+}
+
 fn changes_keys(old: &LeafRow, new: &LeafRow) -> bool {
     old.table.id != new.table.id || changes_unique_key(&old.table, &old.row, &new.row)
 }
@@ -149,6 +177,15 @@ pub(in crate::exec) fn write_updates_to_leaves(
             true => foreign.record_update(&old.table, old.row, &new.row, store, runtime)?,
             false => foreign.record_move((&old.table, &old.row), (&new.table, &new.row), store, runtime)?,
         }
+    }
+    Ok(())
+}
+
+/// Computes the generated columns that only the child has which stores a row of a union table, for its triggers.
+pub(in crate::exec) fn compute_generated_of_child(table: &Table, row: &mut Row, ctx: &Context<'_>) -> Result<()> {
+    if table.is_union() {
+        let child = to_leaf(table, row, ctx.store, ctx.runtime)?;
+        *row = convert_row((&child.table, &child.row), table);
     }
     Ok(())
 }

@@ -114,7 +114,7 @@ impl<'a> RowChange<'a> {
     /// Returns the old and the new row with the columns of a related table.
     fn rows_for(&self, other: &Table) -> [Option<Cow<'_, [Value]>>; 2] {
         let convert = |row| {
-            if other.id == self.table.id {
+            if other.has_same_rows(self.table) {
                 Cow::Borrowed(row)
             } else {
                 Cow::Owned(convert_row((self.table, row), other))
@@ -124,7 +124,7 @@ impl<'a> RowChange<'a> {
     }
 
     fn holder_of(&self, row: Option<&[Value]>, ctx: &Context<'a>) -> Result<&'a Table> {
-        match row.filter(|_| ctx.runtime.catalog.partitions.is_partitioned(self.table.id)) {
+        match row.filter(|_| ctx.runtime.catalog.routes_rows(self.table)) {
             Some(row) => find_leaf((self.table, row), ctx).map(AsRef::as_ref),
             None => Ok(self.table),
         }
@@ -261,8 +261,11 @@ impl TriggerQueue {
                 })?;
             }
             if change.new.is_some() {
-                change.new =
-                    Some(if table.id == change.table.id { row } else { convert_row((table, &row), change.table) });
+                change.new = Some(if table.has_same_rows(change.table) {
+                    row
+                } else {
+                    convert_row((table, &row), change.table)
+                });
             }
         }
         Ok(true)

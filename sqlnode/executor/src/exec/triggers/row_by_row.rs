@@ -140,6 +140,7 @@ impl RowWriter<'_, '_> {
             return Ok(None);
         };
         compute_generated(checks, &mut new, ctx)?;
+        crate::exec::partitions::compute_generated_of_child(self.table, &mut new, ctx)?;
         check_policies(
             self.table,
             checks,

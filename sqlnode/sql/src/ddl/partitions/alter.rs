@@ -10,7 +10,7 @@ use rockpool_parser::{Alter, AlterAction};
 use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, AlterColumnOperation as ColumnOp, AlterTableOperation as Op};
 
-use super::define::{check_may_be_member, check_unique_indexes};
+use super::define::{check_constraints, check_may_be_member};
 use super::{Changed, fail};
 use crate::ddl::Ddl;
 
@@ -34,13 +34,6 @@ fn is_repeated(operation: &Op, table: &Table) -> bool {
     }
 }
 
-fn operation_of(action: &AlterAction) -> Option<&Op> {
-    match action {
-        AlterAction::Table(operation) => Some(operation),
-        _ => None,
-    }
-}
-
 impl Ddl<'_> {
     /// Executes an ALTER that changes a partitioned table. Returns false if the statement is left to the caller.
     pub(in crate::ddl) fn alter_partition_tree(&mut self, relation: &Relation, alter: &Alter) -> Result<bool> {
@@ -54,14 +47,23 @@ impl Ddl<'_> {
         if !self.catalog.partitions.is_partitioned(table.id) {
             return Ok(false);
         }
+        self.alter_with_partitions(table, &alter.actions, self.source.extracted_clauses().follows_only(&alter.name))
+            .map(|()| true)
+    }
+
+    pub(in crate::ddl) fn alter_with_partitions(
+        &mut self,
+        table: &Table,
+        actions: &[AlterAction],
+        only: bool,
+    ) -> Result<()> {
         self.catalog
             .partition_tree(table.id)
             .iter()
             .try_for_each(|it| exec::reject_pending_checks(it, self.runtime))?;
         let (mut table, mut changed) = (Table::clone(table), Changed::new());
-        let only = self.source.extracted_clauses().follows_only(&alter.name);
-        for action in &alter.actions {
-            let (before, operation) = (table.clone(), operation_of(action));
+        for action in actions {
+            let (before, operation) = (table.clone(), action.operation());
             if let Some(operation) = operation {
                 for member in self.catalog.partition_tree(table.id).into_iter().filter(|it| !only || it.id == table.id)
                 {
@@ -81,7 +83,7 @@ impl Ddl<'_> {
                 _ => self.pass_down(&before, &table, operation, &mut changed)?,
             }
         }
-        changed.values().chain([&table]).try_for_each(|member| self.writer.put_table(member)).map(|()| true)
+        changed.values().chain([&table]).try_for_each(|member| self.writer.put_table(member))
     }
 
     /// Like [`change_table`](Self::change_table) for CREATE INDEX, but includes the partitions unless ONLY is given.
@@ -138,7 +140,7 @@ impl Ddl<'_> {
     }
 
     fn check_key(&self, table: &Table) -> Result<()> {
-        self.catalog.partitions.partitioning(table.id).map_or(Ok(()), |key| check_unique_indexes(table, key))
+        self.catalog.partitions.partitioning(table.id).map_or(Ok(()), |key| check_constraints(table, key))
     }
 
     /// Rejects an operation on a column that a partition key reads, or that is referenced through one.
@@ -166,9 +168,13 @@ impl Ddl<'_> {
                 "a foreign key of a partitioned table allows neither ONLY nor NOT VALID",
             );
         }
-        let mut numbered = self.created_sequences.iter().filter_map(|sequence| sequence.owned_by);
-        if numbered.any(|(_, at)| at >= before.columns.len()) && !self.catalog.partitions_of(table.id).is_empty() {
-            return Err(SqlError::unsupported("adding a serial or identity column to a table with partitions"));
+        if table.columns[before.columns.len()..].iter().any(|it| it.identity.is_some())
+            && !self.catalog.partitions_of(table.id).is_empty()
+        {
+            return fail(
+                SqlState::INVALID_TABLE_DEFINITION,
+                "cannot add an identity column to a table with partitions",
+            );
         }
         check_may_be_member(table)
     }
@@ -206,7 +212,7 @@ impl Ddl<'_> {
             let mut all = indexes.chain(table.foreign_keys.iter().map(|key| (&key.name, key.id)));
             all.any(|(own, id)| *own == case_fold_ident(name) && self.catalog.partitions.parent(id).is_some())
         };
-        let is_inherited = match (action, operation_of(action)) {
+        let is_inherited = match (action, action.operation()) {
             (AlterAction::Deferral(name, _), _) => is_linked(name),
             (AlterAction::DropExpression { .. }, _) => true,
             (_, Some(Op::AddColumn { .. })) => {

@@ -1,6 +1,6 @@
 //! Executes ATTACH PARTITION and DETACH PARTITION. Neither moves a row.
 
-use rockpool_catalog::{Index, OnCommit, PARTITION_LEVELS_MAX, Partitioning, Relation, Table, is_temporary_schema};
+use rockpool_catalog::{Index, PARTITION_LEVELS_MAX, Partitioning, Relation, Table, is_temporary_schema};
 use rockpool_executor as exec;
 use rockpool_parser::PartitionChange;
 use rockpool_types::{Result, SqlError, SqlState};
@@ -44,33 +44,26 @@ impl<'a> Ddl<'a> {
         if self.catalog.partitions.lineage(parent.id).any(|id| id == table.id) {
             return fail(SqlState::DUPLICATE_TABLE, format!("\"{}\" cannot be a partition of itself", table.name));
         }
-        if let Some(difference) = self.find_difference(parent, &table) {
-            let message =
-                format!("table \"{}\" does not match its parent \"{}\" in {difference}", table.name, parent.name);
-            return fail(SqlState::DATATYPE_MISMATCH, message);
+        if !table.parents.is_empty() || self.catalog.has_children(table.id) || table.of_type.is_some() {
+            return fail(SqlState::WRONG_OBJECT_TYPE, "cannot attach a typed table, or an inheritance parent or child");
         }
+        for (_, own) in table.visible_columns() {
+            if parent
+                .column_position(&own.name)
+                .is_none_or(|at| own.generated.is_some() && parent.columns[at].generated.is_none())
+            {
+                return fail(
+                    SqlState::DATATYPE_MISMATCH,
+                    format!("column \"{}\" is not one of parent \"{}\"", own.name, parent.name),
+                );
+            }
+        }
+        self.require_matches_parent(parent, &table)?;
         let (before, mut changed) = (table.clone(), Changed::new());
         self.add_partition(parent, &mut table, bound)?;
         self.pass_down(&before, &table, None, &mut changed)?;
         // Storing every member makes the transactions that write to one conflict with the new bound.
         changed.values().chain([&table]).try_for_each(|member| self.writer.put_table(member))
-    }
-
-    /// Names a column or check of its parent that a table lacks or defines differently.
-    fn find_difference(&self, parent: &Table, table: &Table) -> Option<String> {
-        let agrees = |name: &str| {
-            let (wanted, own) =
-                (&parent.columns[parent.column_position(name)?], &table.columns[table.column_position(name)?]);
-            let same_value = wanted.generated.as_ref().map(|it| self.render(it, parent, false))
-                == own.generated.as_ref().map(|it| self.render(it, table, false));
-            Some(wanted.ty == own.ty && (own.not_null || !wanted.not_null) && same_value)
-        };
-        let mut names = parent.visible_columns().chain(table.visible_columns()).map(|(_, column)| &column.name);
-        if let Some(name) = names.find(|name| agrees(name) != Some(true)) {
-            return Some(format!("column \"{name}\""));
-        }
-        let missing = parent.checks.iter().find(|check| !self.has_same_check(parent, check, table))?;
-        Some(format!("constraint \"{}\"", missing.name))
     }
 
     /// Makes a table with the right columns a partition. The caller stores the table.
@@ -97,9 +90,7 @@ impl<'a> Ddl<'a> {
                 "a partition and its parent must both be temporary, or both permanent",
             );
         }
-        if table.on_commit == OnCommit::DeleteRows {
-            return Err(SqlError::unsupported("ON COMMIT DELETE ROWS for a partition"));
-        }
+
         let levels = |id: u32| self.catalog.partitions.lineage(id).count();
         let below = self.catalog.partition_tree(table.id).last().map_or(1, |deepest| levels(deepest.id));
         if levels(parent.id) + below > PARTITION_LEVELS_MAX {

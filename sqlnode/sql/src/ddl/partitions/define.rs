@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rockpool_catalog::{
-    OnCommit, PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table, is_hashable,
+    PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table, is_hashable,
 };
 use rockpool_executor as exec;
 use rockpool_parser::name::case_fold_ident;
@@ -19,8 +19,14 @@ use crate::ddl::generated::check_immutable;
 
 const KEY_PARTS_MAX: usize = 32;
 
-/// Checks that every unique index contains the partition key, so that equal rows meet in one partition.
-pub(super) fn check_unique_indexes(table: &Table, partitioning: &Partitioning) -> Result<()> {
+/// Checks that each partition can enforce the constraints alone. Equal keys must therefore meet in one partition.
+pub(super) fn check_constraints(table: &Table, partitioning: &Partitioning) -> Result<()> {
+    if table.checks.iter().any(|check| check.no_inherit) {
+        return fail(SqlState::INVALID_TABLE_DEFINITION, "cannot add NO INHERIT constraint to partitioned table");
+    }
+    if table.indexes.iter().any(|index| index.is_exclusion()) {
+        return Err(SqlError::unsupported("an exclusion constraint on a partitioned table"));
+    }
     let unique = table.declared_indexes().iter().filter(|index| index.unique);
     for index in unique {
         if !partitioning.key.iter().all(|part| part.column.is_some_and(|at| index.columns.contains(&at))) {
@@ -42,15 +48,8 @@ pub(super) fn check_may_be_member(table: &Table) -> Result<()> {
 }
 
 impl Ddl<'_> {
-    /// Gives a new partition its parent's columns, with the statement's options. Returns the parent.
-    pub(in crate::ddl) fn start_partition(
-        &mut self,
-        table: &mut Table,
-        create: &ast::CreateTable,
-    ) -> Result<Option<Table>> {
-        let Some(name) = &create.partition_of else { return Ok(None) };
-        let parent = self.table_for_update(name)?;
-        self.inherit_columns(&parent, 0, table)?;
+    /// Applies the column options of a new partition or typed table, which has its columns already.
+    pub(in crate::ddl) fn apply_column_options(&self, table: &mut Table, create: &ast::CreateTable) -> Result<()> {
         let mut named = BTreeSet::new();
         for def in &create.columns {
             let at = table.column_or_error(&case_fold_ident(&def.name))?;
@@ -67,14 +66,14 @@ impl Ddl<'_> {
                     ColumnOption::Default(value) if column.generated.is_none() => {
                         column.default = self.bind_column_default(value, &column.ty)?;
                     }
-                    ColumnOption::Default(_) | ColumnOption::Generated { .. } | ColumnOption::Collation(_) => {
-                        return Err(SqlError::unsupported(format!("{} for this column of a partition", option.option)));
+                    ColumnOption::Default(_) | ColumnOption::Generated { .. } => {
+                        return Err(SqlError::unsupported(format!("{} in a partition or typed table", option.option)));
                     }
                     _ => {}
                 }
             }
         }
-        Ok(Some(parent))
+        Ok(())
     }
 
     /// Attaches a new table to its parent and stores its partition key, if it has those.
@@ -90,11 +89,9 @@ impl Ddl<'_> {
         let Some(clause) = self.source.extracted_clauses().partition_by(&create.name) else { return Ok(()) };
         self.runtime.session.require_version(7, "a partitioned table")?;
         check_may_be_member(table)?;
-        if table.on_commit == OnCommit::DeleteRows {
-            return Err(SqlError::unsupported("ON COMMIT DELETE ROWS for a partitioned table"));
-        }
+
         let partitioning = self.bind_partition_key(table, clause)?;
-        check_unique_indexes(table, &partitioning)?;
+        check_constraints(table, &partitioning)?;
         self.writer.put_partition_key(table.id, &partitioning)
     }
 
@@ -123,6 +120,9 @@ impl Ddl<'_> {
     }
 
     fn bind_key_part(&self, table: &Table, (given, class): &KeyElement) -> Result<PartitionKeyPart> {
+        if matches!(given, ast::Expr::Identifier(name) if rockpool_catalog::is_system_column(&case_fold_ident(name))) {
+            return fail(SqlState::INVALID_OBJECT_DEFINITION, "cannot use a system column in a partition key");
+        }
         let bound = self.binder().bind_key_expr(given, table)?.uncollated().clone();
         check_immutable(&bound, "partition key expression")?;
         let (expr, ty) = (self.store_expression(&bound)?, bound.ty());

@@ -24,7 +24,7 @@ fn constraint_ids(table: &Table) -> Vec<u32> {
 
 impl Ddl<'_> {
     /// Adds the parent's columns from position `first` on. As in PostgreSQL 15, an identity is not inherited.
-    pub(super) fn inherit_columns(&mut self, parent: &Table, first: usize, table: &mut Table) -> Result<()> {
+    pub(in crate::ddl) fn inherit_columns(&mut self, parent: &Table, first: usize, table: &mut Table) -> Result<()> {
         let added = || parent.visible_columns().filter(|(at, _)| *at >= first).map(|(_, column)| column);
         for column in added() {
             check_new_column(table, &column.name)?;
@@ -62,16 +62,21 @@ impl Ddl<'_> {
             let same = table.declared_indexes().iter().filter(|own| self.is_same_index((parent, index), (table, own)));
             let id = match self.find_linked(same.map(|own| own.id).collect(), None)? {
                 Some(id) => id,
-                None => self.inherit_index(parent, index, table)?,
+                None => {
+                    self.claimed_names.push(index.name.clone());
+                    let at = self.copy_index(parent, index, table)?;
+                    self.claimed_names.push(table.indexes[at].name.clone());
+                    table.indexes[at].id
+                }
             };
             self.writer.link(id, index.id)?;
         }
         for check in parent.checks.iter().filter(|check| !known.contains(&check.id)) {
-            if !self.has_same_check(parent, check, table) {
+            if !self.has_matching_check(parent, check, table)? {
                 let condition = self.bind_check_condition(table, &self.reparse(&check.condition, parent)?)?;
                 let name = self.choose_constraint_name(table, Some(check.name.clone()), &[], "check")?;
                 let valid = check.valid || before.is_none();
-                table.checks.push(Check { id: self.writer.allocate_oid(), name, condition, valid });
+                table.checks.push(Check::new(self.writer.allocate_oid(), name, condition, valid));
             }
         }
         for key in parent.foreign_keys.iter().filter(|key| !known.contains(&key.id)) {
@@ -89,7 +94,7 @@ impl Ddl<'_> {
         for index in before.declared_indexes().iter().filter(|index| !kept.contains(&index.id)) {
             let id = self.find_linked(constraint_ids(table), Some(index.id))?;
             let Some(at) = table.indexes.iter().position(|own| Some(own.id) == id) else { continue };
-            self.check_index_not_referenced(table, at, false)?;
+            self.release_index(table, at, false)?;
             match at {
                 0 => self.drop_primary_key(table)?,
                 _ => self.discard_index(table.id, table.indexes.remove(at).id)?,
@@ -117,11 +122,6 @@ impl Ddl<'_> {
         Ok(None)
     }
 
-    pub(super) fn has_same_check(&self, parent: &Table, check: &Check, table: &Table) -> bool {
-        let own = table.checks.iter().find(|own| own.name == check.name && (own.valid || !check.valid));
-        own.is_some_and(|own| self.render(&own.condition, table, false) == self.render(&check.condition, parent, false))
-    }
-
     pub(super) fn is_same_index(&self, wanted: (&Table, &Index), own: (&Table, &Index)) -> bool {
         let definition = |(table, index): (&Table, &Index)| {
             let column = |at: &usize| match table.columns[*at].indexed_expression() {
@@ -138,13 +138,14 @@ impl Ddl<'_> {
                 index.deferral,
                 index.nulls_not_distinct,
                 index.forms.clone(),
+                index.tuning.method.clone(),
             )
         };
         definition(wanted) == definition(own) && (own.1.constraint || !wanted.1.constraint)
     }
 
-    /// Adds a copy of the parent's index, and returns its OID.
-    fn inherit_index(&mut self, parent: &Table, index: &Index, table: &mut Table) -> Result<u32> {
+    /// Adds a copy of another table's index, and returns its position. The caller builds it.
+    pub(in crate::ddl) fn copy_index(&mut self, parent: &Table, index: &Index, table: &mut Table) -> Result<usize> {
         let mut columns = Vec::new();
         for column in index.columns.iter().map(|at| &parent.columns[*at]) {
             columns.push(match column.indexed_expression() {
@@ -155,26 +156,23 @@ impl Ddl<'_> {
                 None => table.column_or_error(&column.name)?,
             });
         }
-        let (included, at) =
-            (positions_in(table, parent, &index.included)?, if index.primary { 0 } else { table.indexes.len() });
-        self.claimed_names.push(index.name.clone());
-        if index.primary {
-            self.add_primary_key(table, None, columns)?;
-            table.indexes[0].included = included;
-        } else {
-            let name =
-                self.choose_constraint_name(table, None, &columns, if index.constraint { "key" } else { "idx" })?;
-            let rebound =
-                index.predicate.as_ref().map(|it| self.bind_index_predicate(table, &self.reparse(it, parent)?));
-            let (predicate, id) = (rebound.transpose()?, self.writer.allocate_oid());
-            table.indexes.push(Index { id, name, columns, included, predicate, ..index.clone() });
-        }
-        self.claimed_names.push(table.indexes[at].name.clone());
-        Ok(table.indexes[at].id)
+        let included = positions_in(table, parent, &index.included)?;
+        let predicate = index
+            .predicate
+            .as_ref()
+            .map(|it| self.bind_index_predicate(table, &self.reparse(it, parent)?))
+            .transpose()?;
+        let tuning =
+            rockpool_catalog::IndexTuning { is_clustered: false, is_replica_identity: false, ..index.tuning.clone() };
+        self.add_index(table, None, Index { columns, tuning, included, predicate, ..index.clone() })
     }
 
     fn inherit_foreign_key(&mut self, parent: &Table, key: &ForeignKey, table: &mut Table) -> Result<()> {
-        let wanted = ForeignKey { columns: positions_in(table, parent, &key.columns)?, ..key.clone() };
+        let wanted = ForeignKey {
+            columns: positions_in(table, parent, &key.columns)?,
+            set_on_delete: positions_in(table, parent, &key.set_on_delete)?,
+            ..key.clone()
+        };
         let is_same = |own: &&ForeignKey| **own == ForeignKey { id: own.id, name: own.name.clone(), ..wanted.clone() };
         if let Some(id) =
             self.find_linked(table.foreign_keys.iter().filter(is_same).map(|own| own.id).collect(), None)?

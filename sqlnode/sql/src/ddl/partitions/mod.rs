@@ -15,11 +15,8 @@ mod inherit;
 use std::collections::BTreeMap;
 
 use rockpool_catalog::Table;
-use rockpool_types::{Result, SqlError, SqlState};
+
+use super::fail;
 
 /// The new definitions of the partitions that a statement has changed so far, by OID.
 type Changed = BTreeMap<u32, Table>;
-
-fn fail<T>(state: SqlState, message: impl Into<String>) -> Result<T> {
-    Err(SqlError::new(state, message))
-}
