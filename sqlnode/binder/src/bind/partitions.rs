@@ -31,6 +31,7 @@ impl Binder<'_> {
     pub(super) fn excludes_partitions(&self, name: &ast::ObjectName, entry: &ScopeTable) -> bool {
         entry.oid.is_some_and(|id| self.catalog.partitions.is_partitioned(id))
             && self.source.extracted_clauses().follows_only(name)
+            && !self.source.text().contains(rockpool_parser::copy::COPIED_TABLE)
     }
 
     /// Returns the `tableoid` of a row that a descendant may store. A partition follows from the row's values.

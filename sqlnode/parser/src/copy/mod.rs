@@ -34,6 +34,9 @@ pub struct CopyStatement {
     condition: Option<String>,
 }
 
+/// Precedes the table in the query of a COPY, which leaves out children. The comment tells the binder to keep partitions.
+pub const COPIED_TABLE: &str = "ONLY /* and its partitions, for COPY */";
+
 impl CopyStatement {
     /// True for `COPY ... FROM STDIN`.
     pub fn is_from_client(&self) -> bool {
@@ -48,8 +51,8 @@ impl CopyStatement {
     pub fn select_sql(&self) -> String {
         match (self.source.starts_with('('), self.columns.is_empty()) {
             (true, _) => format!("SELECT * FROM {} AS copied", self.source),
-            (false, true) => format!("SELECT * FROM {}", self.source),
-            (false, false) => format!("SELECT {} FROM {}", self.columns.join(", "), self.source),
+            (false, true) => format!("SELECT * FROM {COPIED_TABLE} {}", self.source),
+            (false, false) => format!("SELECT {} FROM {COPIED_TABLE} {}", self.columns.join(", "), self.source),
         }
     }
 

@@ -53,7 +53,7 @@ fn parses_copy_statements_and_options() {
         table.insert_sql(2, 2),
         "INSERT INTO s.\"T\" (a, \"B\") OVERRIDING SYSTEM VALUE VALUES ($1, $2), ($3, $4)"
     );
-    assert_eq!(table.select_sql(), "SELECT a, \"B\" FROM s.\"T\"");
+    assert_eq!(table.select_sql(), format!("SELECT a, \"B\" FROM {} s.\"T\"", super::COPIED_TABLE));
     let query = parse_copy_statement("copy (select 1 as x) to stdout with (format csv, header)").unwrap();
     assert_eq!(query.select_sql(), "SELECT * FROM (SELECT 1 AS x) AS copied");
     assert!(query.format().has_header() && !query.is_from_client());

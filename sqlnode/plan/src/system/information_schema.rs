@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use rockpool_catalog::session::Row;
 use rockpool_catalog::{
-    Catalog, CheckOption, Deferral, Identity, ReferentialAction, Sequence, Table,  ViewSource,
-    is_temporary_schema,
+    Catalog, CheckOption, Deferral, Identity, ReferentialAction, Sequence, Table, ViewSource, is_temporary_schema,
 };
 use rockpool_types::{EvalContext, Result, Type, Value};
 

@@ -35,3 +35,12 @@ fn psql_describes_partitions() {
         assert!(output.contains(expected), "{command}: {output}");
     }
 }
+
+#[test]
+fn copy_of_a_partitioned_table_includes_its_partitions() {
+    let database = Database::from_script(&own_file("partitions.sql"));
+    let [table, query] = ["COPY payment (day) TO STDOUT", "COPY (SELECT day FROM payment) TO STDOUT"]
+        .map(|sql| database.run("psql", &["-XA", "-c", sql]));
+    assert!(!table.is_empty());
+    assert_eq!(table, query);
+}

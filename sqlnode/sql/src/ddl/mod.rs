@@ -63,9 +63,7 @@ use sqlparser::ast::{self, ObjectType, Statement as Ast};
 
 use rockpool_binder::Binder;
 use rockpool_catalog::session::{CommandTag, SchemaChangeMode, lock_session_state, send_notice};
-use rockpool_catalog::{
-    Catalog, CatalogWriter, Relation, Sequence, StoredExpr, Table, check_identifier_length,
-};
+use rockpool_catalog::{Catalog, CatalogWriter, Relation, Sequence, StoredExpr, Table, check_identifier_length};
 use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_parser::{Source, Statement, SyntaxTree};
 use rockpool_plan::env::Runtime;

@@ -41,6 +41,10 @@ pub struct RoutineContext {
     pub(in crate::bind) event: Option<TriggerEvent>,
 }
 
+fn with_descendants(catalog: &Catalog, table: u32) -> impl Iterator<Item = u32> {
+    catalog.table_and_descendants(table).into_iter().map(|member| member.id)
+}
+
 /// Returns these tables, and then the partitions and referencing tables that a change to them can reach.
 fn reached_tables(catalog: &Catalog, mut tables: Vec<u32>) -> Vec<u32> {
     let (mut seen, mut next) = (BTreeSet::new(), 0);
@@ -87,13 +91,18 @@ impl Binder<'_> {
                 .filter(move |it| it.change == change)
                 .filter_map(|it| Some(catalog.relation(&it.schema, &it.name)?.id()))
         };
-        let read = named(false).flat_map(|id| catalog.partition_tree(id).into_iter().map(|table| table.id));
+        let read = named(false).flat_map(|id| with_descendants(catalog, id));
         match (statement.kind(), statement.tree()) {
             (_, SyntaxTree::Sql(ast::Statement::Truncate(truncate))) => {
                 let named = truncate
                     .table_names
                     .iter()
-                    .filter_map(|it| Some(self.find_relation(&name_parts(&it.name).ok()?).ok()??.id()));
+                    .filter_map(|it| {
+                        let id = self.find_relation(&name_parts(&it.name).ok()?).ok()??.id();
+                        let only = self.source.extracted_clauses().follows_only(&it.name);
+                        Some(with_descendants(catalog, id).filter(move |member| !only || *member == id))
+                    })
+                    .flatten();
                 usage.truncated = reached_tables(catalog, named.collect());
             }
             (StatementKind::Ddl, tree) => {
@@ -107,7 +116,8 @@ impl Binder<'_> {
             (StatementKind::SetConstraints { deferred, .. }, _) => usage.may_write = !deferred,
             (StatementKind::Lock | StatementKind::Upkeep(_), _) => {}
             _ => {
-                let changed = reached_tables(catalog, named(true).collect());
+                let changed =
+                    reached_tables(catalog, named(true).flat_map(|id| with_descendants(catalog, id)).collect());
                 usage.may_write |= changed
                     .iter()
                     .flat_map(|id| catalog.partitions.lineage(*id))
