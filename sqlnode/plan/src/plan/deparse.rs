@@ -304,6 +304,13 @@ impl Deparser<'_> {
 
     /// Renders an IN list as `x = ANY (ARRAY[...])`, or as `x = item` if it has one item.
     fn render_in_list(&self, expr: &Expr, list: &[Expr], negated: bool, parent: ParentKind) -> String {
+        // An array of arrays has more dimensions, so ANY would compare with its innermost elements.
+        if expr.ty().without_domain().element().is_some() {
+            let op = if negated { super::CompareOp::NotEq } else { super::CompareOp::Eq };
+            let test = |item: &Expr| Expr::Compare { op, left: Box::new(expr.clone()), right: Box::new(item.clone()) };
+            let tests = list.iter().map(test).collect();
+            return self.render_expr(&if negated { Expr::And(tests) } else { Expr::Or(tests) }, parent);
+        }
         let (symbol, word) = if negated { ("<>", "ALL") } else { ("=", "ANY") };
         // For a varchar operand, PostgreSQL builds a varchar array and casts both sides to text.
         let varchar = matches!(expr.ty(), Type::Varchar(_));
