@@ -37,6 +37,8 @@ async fn administration_and_failed_logins_are_recorded() {
     let (node, folder) = (start(folder.path(), &[]).await, folder.path());
     let root = connect_sql(&node, "root", &root_password(&node)).await.unwrap();
     root.batch_execute("CREATE ROLE app LOGIN PASSWORD 'hunter2'").await.unwrap();
+    root.batch_execute("BEGIN; CREATE ROLE ann CREATEDB; ROLLBACK").await.unwrap();
+    root.batch_execute("DO $$ BEGIN CREATE ROLE bob PASSWORD 'hunter2' BYPASSRLS; END $$").await.unwrap();
     root.batch_execute("DROP ROLE nobody").await.unwrap_err();
     root.batch_execute("CREATE TABLE a (x text DEFAULT 'hunter2')").await.unwrap();
     root.execute("CREATE TABLE a (x int)", &[]).await.unwrap_err();
@@ -74,6 +76,8 @@ async fn administration_and_failed_logins_are_recorded() {
             "admin",
             &[
                 "root|role.create|app|ok|LOGIN, PASSWORD",
+                "root|role.create|ann|rolled back|CREATEDB",
+                "root|role.create|bob|ok|PASSWORD, BYPASSRLS",
                 "root|role.drop|nobody|failed|SQLSTATE 42704",
                 &terminated,
                 "root|console|POST /api/tokens|ok|",
