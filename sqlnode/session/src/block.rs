@@ -157,7 +157,7 @@ pub(crate) struct TransactionBlock {
     modes_fixed: bool,
     /// True after `AND CHAIN`: a new transaction opens as soon as this one ends.
     chain: bool,
-    /// True during a query of several statements, whose implicit transaction counts as a block for locks, cursors and `SET LOCAL`.
+    /// True during a query of several statements, whose implicit transaction allows locks, cursors and `SET LOCAL`.
     pub(crate) in_script: bool,
     notices: Vec<Notice>,
     /// The full form of the notices of RAISE, by their positions in `notices`.
