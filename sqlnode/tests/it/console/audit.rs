@@ -114,7 +114,7 @@ async fn administration_and_failed_logins_are_recorded() {
         assert!(same, "{category}: {found:#?}");
     }
     let all = run_command(folder, &["audit"]).await;
-    assert!(all.lines().count() == 20 && !all.contains("hunter2"), "{all}");
+    assert!(all.lines().count() == 22 && !all.contains("hunter2"), "{all}");
     assert_eq!(run_command(folder, &["audit", "--limit", "1"]).await.lines().last(), all.lines().last());
 
     for line in code_blocks(MANUAL, "sh").flat_map(str::lines) {
@@ -136,6 +136,6 @@ async fn administration_and_failed_logins_are_recorded() {
         let row = root.query_one(oldest, &[]).await.unwrap();
         Some((row.get::<_, i64>(0), row.get::<_, i64>(1))).filter(|(oldest, _)| *oldest > 1)
     };
-    assert_eq!(poll_until("the deletion of old records", retained).await, (3, 9));
+    assert_eq!(poll_until("the deletion of old records", retained).await, (3, 11));
     node.stop().await;
 }
