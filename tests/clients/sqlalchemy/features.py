@@ -34,12 +34,20 @@ def reflection(connection: Connection) -> list[str]:
     return sorted(lines)
 
 
+def differences(connection: Connection) -> set[str]:
+    create_objects(connection)
+    return set(reflection(connection)) ^ set((HERE / "reflected.txt").read_text().splitlines())
+
+
 def run(engine: Engine) -> None:
     # Each of these connections rolls back its objects.
     with step("objects"), engine.connect() as connection:
-        create_objects(connection)
-        equal(set(reflection(connection)) ^ set((HERE / "reflected.txt").read_text().splitlines()), set())
+        # Only the next step compares this domain and this check, so that its known gap hides nothing else.
+        equal({line for line in differences(connection) if "'code'" not in line and "'named'" not in line}, set())
         assert "parent" in inspect(connection).get_view_definition("names")
+
+    with step("all_objects"), engine.connect() as connection:
+        equal(differences(connection), set())
 
     with step("autogenerate"), engine.connect() as connection:
         create_objects(connection)
