@@ -304,6 +304,10 @@ pub trait Settings {
     fn notify(&self, _channel: &str, _payload: &str) -> Result<()> {
         Err(crate::error::SqlError::unsupported("pg_notify outside of a session"))
     }
+    /// Returns the name of the session's temporary schema, if it has one.
+    fn temporary_schema(&self) -> Option<String> {
+        None
+    }
     /// Returns the state of the generator that `setseed` has started, if it was called.
     fn random_state(&self) -> Option<[u64; 2]> {
         None

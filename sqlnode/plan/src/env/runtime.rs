@@ -100,6 +100,10 @@ impl Settings for SessionSettings<'_> {
         self.session.notify(channel, payload)
     }
 
+    fn temporary_schema(&self) -> Option<String> {
+        self.session.temporary_schema()
+    }
+
     fn random_state(&self) -> Option<[u64; 2]> {
         lock_session_state(&self.session.state).random_state
     }

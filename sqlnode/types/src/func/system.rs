@@ -33,6 +33,16 @@ fn current_schemas(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(Value::array(Type::Name, schemas.map(Value::text).collect()))
 }
 
+fn temporary_schema(_: &[Value], call: &Call<'_>) -> Result<Value> {
+    let name = call.context.settings.temporary_schema();
+    Ok(Value::Oid(name.and_then(|name| call.context.catalog.schema_oid(&name)).unwrap_or(0)))
+}
+
+fn is_other_temporary_schema(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let name = call.context.catalog.schema_name(int_arg(&a[0]) as u32).filter(|name| name.starts_with("pg_temp_"));
+    Ok(Value::Bool(name.is_some() && name != call.context.settings.temporary_schema()))
+}
+
 fn role_name(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let oid = int_arg(&a[0]) as u32;
     let roles = |store| call.context.catalog.roles(store).into_iter().find(|role| role.oid == oid);
@@ -328,8 +338,8 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_is_wal_replay_paused", "", "bool", not_in_recovery).stable(),
     Entry::scalar("pg_get_wal_replay_pause_state", "", "text", not_in_recovery).stable(),
     Entry::scalar("pg_last_xact_replay_timestamp", "", "timestamptz", always_null).stable(),
-    Entry::scalar("pg_is_other_temp_schema", "oid", "bool", always_false).stable(),
-    Entry::scalar("pg_my_temp_schema", "", "oid", |_, _| Ok(Value::Oid(0))).stable(),
+    Entry::scalar("pg_is_other_temp_schema", "oid", "bool", is_other_temporary_schema).stable(),
+    Entry::scalar("pg_my_temp_schema", "", "oid", temporary_schema).stable(),
     Entry::scalar("obj_description", "oid name", "text", comment).stable(),
     Entry::scalar("obj_description", "oid", "text", comment).stable(),
     Entry::scalar("col_description", "oid int4", "text", column_comment).stable(),
