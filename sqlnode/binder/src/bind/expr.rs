@@ -40,8 +40,11 @@ impl Binder<'_> {
             Ast::Value(value) => self.bind_literal(&value.value, self.position(value.span).into()),
             Ast::TypedString(typed) => {
                 let ty = self.bind_type(&typed.data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
-                // Unlike a cast to `bit`, the literal `bit '101'` keeps its length.
-                let ty = if typed.data_type == ast::DataType::Bit(None) { Type::Bit(None) } else { ty };
+                // Unlike casts to these types, the literals `bit '101'` and `char 'abc'` keep their length.
+                let ty = match typed.data_type {
+                    ast::DataType::Bit(None) | ast::DataType::Char(None) | ast::DataType::Character(None) => ty.base(),
+                    _ => ty,
+                };
                 let text = self.bind_literal(&typed.value.value, Position::default())?;
                 self.coerce(text, &ty, CastContext::Explicit, self.position(typed.value.span).into())
             }
@@ -136,7 +139,8 @@ impl Binder<'_> {
             // Functions with special SQL syntax are bound as ordinary calls.
             Ast::AtTimeZone { timestamp, time_zone } => self.bind_plain_call("timezone", &[time_zone, timestamp], ast),
             Ast::Extract { field, expr, .. } => {
-                let field = Expr::Constant(Value::text(field.to_string().to_lowercase()), Type::Text);
+                let field =
+                    Expr::Constant(Value::text(field.to_string().trim_matches('\'').to_lowercase()), Type::Text);
                 let expr = self.bind_defaulting_to_text(expr)?;
                 self.resolve_scalar_function("extract", vec![field, expr], self.expr_position(ast))
             }

@@ -34,7 +34,6 @@ mod system_time;
 mod table_clauses;
 mod trigger;
 mod user_type;
-mod value_syntax;
 pub mod view_text;
 
 use std::ops::Range;
@@ -274,7 +273,7 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
     check_operator_chain_depth(&tokens, &source)?;
     let bytes = size_estimate::estimate_tree_memory(sql, &tokens)?;
     held.resize(bytes_of_tokens + bytes)?;
-    let (mut tokens, extracted) = rewrite_tokens(value_syntax::respell_values(tokens), &source)?;
+    let (mut tokens, extracted) = rewrite_tokens(tokens, &source)?;
     source.1 = Arc::new(extracted);
     let system_times = system_time::extract_system_times(&mut tokens, |location| source.char_position(location))?;
     let users = users_as_roles(&mut tokens);
@@ -418,7 +417,7 @@ pub fn parse_type_name(sql: &str) -> Result<TypeSyntax> {
     let source = Source::new(sql);
     let tokens = source.tokens(0)?;
     check_operator_chain_depth(&tokens, &source)?;
-    let (tokens, _) = rewrite_tokens(value_syntax::respell_values(tokens), &source)?;
+    let (tokens, _) = rewrite_tokens(tokens, &source)?;
     let mut parser =
         Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX).with_tokens_with_locations(tokens);
     routine::parse_type(&mut parser)
@@ -430,7 +429,7 @@ pub fn parse_type_name(sql: &str) -> Result<TypeSyntax> {
 pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
     let source = Source::new(sql);
     let tokens = source.tokens(0)?;
-    let (tokens, _) = rewrite_tokens(value_syntax::respell_values(tokens), &source)?;
+    let (tokens, _) = rewrite_tokens(tokens, &source)?;
     let parser = Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX);
     parser.with_tokens_with_locations(tokens).parse_expr().map_err(|error| syntax_error(error, &source))
 }
