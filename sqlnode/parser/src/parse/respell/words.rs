@@ -3,14 +3,16 @@
 use sqlparser::keywords::Keyword as K;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
-use super::{Respeller, bracketed_length, is_token, keyword, marker};
+use super::{Respeller, bracketed_length, is_token, is_word, keyword, marker};
 
 impl Respeller {
     pub(super) fn replace_word(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         let Token::Word(word) = &rest[0].token else { return self.split_signs(&rest[0]) };
         let is_call = is_token(rest.get(1), &Token::LParen);
         let is_name = match word.keyword {
-            K::NATIONAL if matches!(keyword(rest.get(1)), K::CHAR | K::CHARACTER) => return Some(1),
+            K::NATIONAL if matches!(keyword(rest.get(1)), K::CHAR | K::CHARACTER) || is_word(rest.get(1), "bpchar") => {
+                return Some(1);
+            }
             K::NCHAR => return self.replace_nchar(rest),
             K::CEIL | K::EXTRACT | K::FLOOR | K::OVERLAY | K::POSITION | K::SUBSTR | K::SUBSTRING
                 if is_token(self.out.last(), &Token::Period) =>
@@ -58,11 +60,12 @@ impl Respeller {
     }
 
     fn replace_nchar(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_literal = matches!(rest.get(1).map(|it| &it.token), Some(Token::SingleQuotedString(_)));
         let is_type = is_token(self.out.last(), &Token::DoubleColon)
             || keyword(rest.get(1)) == K::VARYING
-            || matches!(rest.get(1)?.token, Token::SingleQuotedString(_))
+            || is_literal
             || (is_token(rest.get(1), &Token::LParen) && matches!(rest.get(2)?.token, Token::Number(..)));
-        is_type.then(|| self.emit(rest[0].span, [Token::make_keyword("CHAR")]))?;
+        is_type.then(|| self.emit(rest[0].span, [Token::make_keyword(if is_literal { "bpchar" } else { "CHAR" })]))?;
         Some(1)
     }
 
