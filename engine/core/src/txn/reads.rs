@@ -64,6 +64,12 @@ impl ReadSetBuilder {
         }
     }
 
+    pub(super) fn remove_key(&mut self, key: &[u8]) {
+        if self.keys.remove(key) {
+            self.keys_bytes -= key.len();
+        }
+    }
+
     pub(super) fn retain_keys(&mut self, keep: impl FnMut(&Vec<u8>) -> bool) {
         self.keys.retain(keep);
         self.keys_bytes = self.keys.iter().map(Vec::len).sum();

@@ -309,6 +309,10 @@ impl Transaction {
             return Err(TransactionError::TooLarge { max: limits::TRANSACTION_WRITES_BYTES_MAX });
         }
         self.writes_bytes = bytes;
+        // A bulk load writes each key right after checking that it is unused. That read need not be kept.
+        if self.spill.as_ref().is_some_and(|spill| spill.dropped_reads.get()) {
+            self.reads.get_mut().remove_key(entry.key());
+        }
         let undo_key = self.marked.then(|| entry.key().clone());
         let before = match entry {
             Entry::Occupied(mut entry) => Some(entry.insert(value)),
@@ -400,6 +404,7 @@ impl MergedPairs<'_> {
 
 impl TransactionScan<'_> {
     /// Like [`Iterator::next`], but lends the value and leaves the key undecoded.
+    #[inline]
     pub fn next_value(&mut self) -> Result<Option<&[u8]>, TransactionError> {
         self.progress = ScanProgress::Exhausted;
         let value = match &mut self.source {
