@@ -14,6 +14,16 @@ pub(crate) fn checksum(pieces: &[&[u8]]) -> u32 {
     hasher.finalize()
 }
 
+/// Returns a function that computes [`checksum`] of one piece. It detects the CPU's features only once.
+pub(crate) fn checksummer() -> impl Fn(&[u8]) -> u32 {
+    let empty = crc32fast::Hasher::new();
+    move |bytes| {
+        let mut hasher = empty.clone();
+        hasher.update(bytes);
+        hasher.finalize()
+    }
+}
+
 /// Encodes a message, prefixed with its checksum.
 pub(super) fn encode_frame(message: &impl prost::Message) -> Bytes {
     let mut frame = BytesMut::with_capacity(CHECKSUM_BYTES + message.encoded_len());

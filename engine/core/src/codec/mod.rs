@@ -21,7 +21,7 @@ mod value;
 pub(crate) use block::{Block, append_write};
 pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use commit_record::encode_commit_record;
-pub(crate) use frame::checksum;
+pub(crate) use frame::{checksum, checksummer};
 pub(crate) use key::{
     StateKeys, decode_data_suffix, encode_data_suffix, is_outcome, meta_key, outcome_txn_id, split_version,
     version_timestamp,
@@ -38,7 +38,7 @@ pub(crate) use staging::{
 };
 pub(crate) use value::{
     Version, add_checksum, corruption_error, decode_outcome, decode_shared_outcome, encode_outcome,
-    encode_shared_outcome, verify_checksum,
+    encode_shared_outcome, split_checksum, verify_checksum,
 };
 
 /// An error from decoding malformed bytes.

@@ -16,15 +16,21 @@ pub(crate) fn add_checksum(key: &[u8], payload: &[u8]) -> Vec<u8> {
     value
 }
 
+/// Splits a stored value into its checksum and its payload.
+pub(crate) fn split_checksum(value: &[u8]) -> Option<(u32, &[u8])> {
+    value.split_first_chunk().map(|(sum, payload)| (u32::from_le_bytes(*sum), payload))
+}
+
 /// Verifies the checksum of a value stored under `key` and returns its payload. The error names the key.
 pub(crate) fn verify_checksum<'a>(key: &[u8], value: &'a [u8]) -> Result<&'a [u8], StoreError> {
-    match value.split_first_chunk::<4>() {
-        Some((sum, payload)) if u32::from_le_bytes(*sum) == checksum(&[key, payload]) => Ok(payload),
+    match split_checksum(value) {
+        Some((sum, payload)) if sum == checksum(&[key, payload]) => Ok(payload),
         _ => Err(corruption_error(key, "checksum mismatch")),
     }
 }
 
 /// Builds a corruption error that names `key`.
+#[cold]
 pub(crate) fn corruption_error(key: &[u8], what: &str) -> StoreError {
     StoreError::Corrupt { what: format!("\"{}\": {what}", key.escape_ascii()) }
 }
@@ -38,6 +44,9 @@ pub(crate) enum Version<'a> {
 }
 
 impl<'a> Version<'a> {
+    /// What precedes the value in a payload.
+    pub(crate) const TAG_BYTES: usize = 1;
+
     /// Returns the version that a write creates. `None` gives a tombstone.
     pub(crate) fn of(write: Option<&'a [u8]>) -> Self {
         write.map_or(Version::Tombstone, Version::Value)
@@ -66,6 +75,7 @@ impl<'a> Version<'a> {
     }
 
     /// Decodes a version's payload. `key` is only used in the error.
+    #[inline]
     pub(crate) fn decode(key: &[u8], payload: &'a [u8]) -> Result<Self, StoreError> {
         match payload.split_first() {
             Some((0, [])) => Ok(Version::Tombstone),

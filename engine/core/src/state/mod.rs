@@ -18,6 +18,7 @@ mod model_tests;
 mod mvcc;
 mod outcome;
 mod published;
+mod scan_batch;
 mod shared_outcomes;
 mod snapshot_io;
 mod task;

@@ -14,13 +14,19 @@
 //! A hot key can have thousands of versions between garbage collections. A scan steps over the first few, which is
 //! cheaper than a seek, and then seeks to the next key.
 
+use super::scan_batch::ScanBatch;
 use crate::codec::{StateKeys, Version, corruption_error, decode_data_suffix, split_version, verify_checksum};
 use crate::kv::{Cursor, Direction, Pair, StoreError, View, after_stem, stem};
 use crate::request::Timestamp;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// How many versions of one key a scan steps over before it seeks instead.
 const VERSIONS_WALKED_MAX: usize = if cfg!(test) { 2 } else { 16 };
+/// A scan reads one key ahead for this many that it has read, up to the limits of a batch.
+const KEYS_PER_KEY_READ_AHEAD: usize = if cfg!(test) { 1 } else { 8 };
+const BATCH_KEYS_MAX: usize = 64;
+const BATCH_BYTES_MAX: usize = 8 << 10;
 /// How much of a range a size estimate reads if the store's files hold less than this of it.
 const ESTIMATE_READ_BYTES_MAX: u64 = 64 << 10;
 
@@ -75,8 +81,8 @@ impl MvccView {
         let (from, to) = (self.keys.versions_start(start), self.keys.versions_start(end));
         let versions = (start < end).then(|| self.view.cursor(&from, &to, direction));
         let (view, keys, at) = (&*self.view, self.keys, self.at);
-        let (current, finished) = Default::default();
-        MvccScan { view, keys, at, from, to, direction, versions, current, finished, value_bytes: 0 }
+        let (batch, unread, error, key_count, walked) = Default::default();
+        MvccScan { view, keys, at, from, to, direction, versions, batch, unread, error, key_count, walked }
     }
 
     /// Returns the first key with `start <= key < end`, in scan order, that has any version, visible or not.
@@ -105,18 +111,6 @@ fn decode_version_value<'a>(full_key: &[u8], value: &'a [u8]) -> Result<Option<&
     })
 }
 
-/// What a scan has seen of one key's versions. The buffers are reused for later keys.
-#[derive(Default)]
-struct KeyVersions {
-    /// The store key of the visible version, or of any version while none is found.
-    full: Vec<u8>,
-    /// The stored value of the visible version.
-    stored: Vec<u8>,
-    is_found: bool,
-    /// The number of versions stepped over since the last seek.
-    walked: usize,
-}
-
 /// An iterator over the pairs of an [`MvccView`].
 pub struct MvccScan<'a> {
     view: &'a dyn View,
@@ -125,98 +119,115 @@ pub struct MvccScan<'a> {
     from: Vec<u8>,
     to: Vec<u8>,
     direction: Direction,
-    /// `None` once the scan has ended or failed.
+    /// `None` once the store's scan has ended or failed.
     versions: Option<Box<dyn Cursor + 'a>>,
-    current: KeyVersions,
-    /// The key before `current`, all of whose versions have been seen. The scan's position is here.
-    finished: KeyVersions,
-    /// The length of the value, which is the end of `finished.stored`.
-    value_bytes: usize,
+    /// While the store's scan goes on, the batch's last key may have more versions.
+    batch: ScanBatch,
+    /// The batch's finished keys that the scan has not reached. Its position is just before them.
+    unread: Range<usize>,
+    /// The failure that follows the batch.
+    error: Option<StoreError>,
+    /// The number of keys finished so far.
+    key_count: usize,
+    /// The number of the last key's versions that were stepped over since the last seek.
+    walked: usize,
 }
 
 impl MvccScan<'_> {
     /// Moves to the next visible pair and verifies its checksum. Returns false at the end.
+    #[inline]
     pub(crate) fn advance(&mut self) -> Result<bool, StoreError> {
-        self.find_visible_pair().inspect_err(|_| self.versions = None)
+        loop {
+            match self.unread.next().map(|at| self.batch.has_value(at)) {
+                Some(Ok(true)) => return Ok(true),
+                Some(Ok(false)) => {}
+                Some(Err(error)) => (self.versions, self.unread, self.error) = (None, 0..0, Some(error)),
+                None if self.versions.is_some() => self.read_batch(),
+                None => return self.error.take().map_or(Ok(false), Err),
+            }
+        }
     }
 
     /// Decodes the key that the scan has advanced to.
     pub(crate) fn key(&self) -> Result<Vec<u8>, StoreError> {
-        Ok(decode_version_key(self.keys, &self.finished.full)?.0)
+        Ok(decode_version_key(self.keys, self.batch.key(self.unread.start - 1))?.0)
     }
 
     /// Returns the value that the scan has advanced to.
+    #[inline]
     pub(crate) fn value(&self) -> &[u8] {
-        &self.finished.stored[self.finished.stored.len() - self.value_bytes..]
+        self.batch.value(self.unread.start - 1)
     }
 
-    fn find_visible_pair(&mut self) -> Result<bool, StoreError> {
-        while self.versions.is_some() {
-            if self.read_version()?
-                && self.finished.is_found
-                && let Some(value) = decode_version_value(&self.finished.full, &self.finished.stored)?
-            {
-                self.value_bytes = value.len();
-                return Ok(true);
+    /// Reads ahead in proportion to what was read so far, so that a scan which stops early wastes little.
+    #[inline(never)]
+    fn read_batch(&mut self) {
+        let wanted = (self.key_count / KEYS_PER_KEY_READ_AHEAD).clamp(1, BATCH_KEYS_MAX);
+        let is_full = |batch: &ScanBatch| batch.len() > if batch.size_bytes() < BATCH_BYTES_MAX { wanted } else { 1 };
+        self.batch.keep_only_last();
+        while self.versions.is_some() && !is_full(&self.batch) {
+            if let Err(error) = self.read_version() {
+                self.batch.pop();
+                (self.versions, self.error) = (None, Some(error));
             }
         }
-        Ok(false)
+        let finished = self.batch.len() - usize::from(self.versions.is_some());
+        self.batch.verify(finished);
+        self.unread = 0..finished;
+        self.key_count += finished;
     }
 
-    /// Reads one version. Returns true if that finishes a key.
-    fn read_version(&mut self) -> Result<bool, StoreError> {
-        let Some(versions) = &mut self.versions else { return Ok(false) };
+    fn read_version(&mut self) -> Result<(), StoreError> {
+        let Some(versions) = &mut self.versions else { return Ok(()) };
         let Some((full, stored)) = versions.next_pair()? else {
-            std::mem::swap(&mut self.current, &mut self.finished);
             self.versions = None;
-            return Ok(true);
+            return Ok(());
         };
         let Some((_, timestamp)) = self.keys.suffix(full).ok().and_then(split_version) else {
             return Err(corruption_error(full, "not a valid MVCC version key"));
         };
-        let current = &mut self.current;
-        let is_next_key = stem(full) != stem(&current.full);
-        if is_next_key {
-            std::mem::swap(current, &mut self.finished);
-            (current.is_found, current.walked) = (false, 0);
+        let visible = (timestamp <= self.at).then_some(stored);
+        let Some((_, is_found)) = self.batch.last().filter(|(last, _)| is_same_key(last, full)) else {
+            self.batch.push(full, visible);
+            self.walked = 1;
+            return Ok(());
+        };
+        if visible.is_some() && (self.direction == Direction::Backward || !is_found) {
+            self.batch.pop();
+            self.batch.push(full, visible);
         }
-        let is_visible = timestamp <= self.at && (self.direction == Direction::Backward || !current.is_found);
-        if is_next_key || is_visible {
-            current.full.clear();
-            current.full.extend_from_slice(full);
-        }
-        if is_visible {
-            current.stored.clear();
-            current.stored.extend_from_slice(stored);
-            current.is_found = true;
-        }
-        current.walked += 1;
-        if current.walked >= VERSIONS_WALKED_MAX {
-            self.seek_past_versions()?;
-        }
-        Ok(is_next_key)
+        self.walked += 1;
+        if self.walked >= VERSIONS_WALKED_MAX { self.seek_past_versions() } else { Ok(()) }
     }
 
-    /// Skips the versions of the current key that can't be the visible one.
+    /// Skips the versions of the batch's last key that can't be the visible one.
     #[cold]
     fn seek_past_versions(&mut self) -> Result<(), StoreError> {
-        let current = &mut self.current;
-        current.walked = 0;
-        let wanted = self.keys.version_key(&decode_version_key(self.keys, &current.full)?.0, self.at);
+        let Some((full, is_found)) = self.batch.last() else { return Ok(()) };
+        self.walked = 0;
+        let wanted = self.keys.version_key(&decode_version_key(self.keys, full)?.0, self.at);
         self.versions = Some(match self.direction {
             Direction::Forward => {
-                let next = if current.is_found { after_stem(&wanted) } else { wanted };
+                let next = if is_found { after_stem(&wanted) } else { wanted };
                 self.view.cursor(&next, &self.to, Direction::Forward)
             }
             Direction::Backward => {
                 if let Some((full, stored)) = self.view.version_from(&wanted)? {
-                    (current.full, current.stored, current.is_found) = (full, stored, true);
+                    self.batch.pop();
+                    self.batch.push(&full, Some(&stored));
                 }
                 self.view.cursor(&self.from, stem(&wanted), Direction::Backward)
             }
         });
         Ok(())
     }
+}
+
+/// Returns true if two store keys are versions of one key. Adjacent keys mostly differ near their ends.
+#[inline]
+fn is_same_key(one: &[u8], other: &[u8]) -> bool {
+    let (one, other) = (stem(one), stem(other));
+    one.last_chunk::<8>() == other.last_chunk::<8>() && one == other
 }
 
 impl Iterator for MvccScan<'_> {
@@ -255,6 +266,27 @@ mod tests {
             Box::new(pairs.inspect(|_| {
                 self.read.fetch_add(1, Ordering::Relaxed);
             }))
+        }
+    }
+
+    #[test]
+    fn scan_reports_a_damaged_value_in_its_turn_and_then_ends() {
+        let keys = StateKeys { group: GroupId(1), generation: 1 };
+        for (damaged, kept_bytes) in [(0, 5), (1, 2), (77, 5), (199, 0)] {
+            let mut batch = WriteBatch::new();
+            for key in 0..200 {
+                let full = keys.version_key(&[key], Timestamp(1));
+                let mut stored = Version::Value(&[key; 300]).stored_under(&full);
+                stored.truncate(if key == damaged { kept_bytes } else { usize::MAX });
+                batch.put(full, stored);
+            }
+            let store = MemoryState::new();
+            store.write(&batch).unwrap();
+            let mvcc = MvccView::new(store.view().unwrap(), keys, Timestamp(1));
+            let mut scan = mvcc.scan(b"", &[255], Direction::Forward);
+            (0..damaged).for_each(|key| assert_eq!(scan.next(), Some(Ok((vec![key], vec![key; 300])))));
+            assert!(matches!(scan.next(), Some(Err(StoreError::Corrupt { .. }))));
+            assert_eq!(scan.next(), None);
         }
     }
 
