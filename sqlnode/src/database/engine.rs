@@ -26,12 +26,12 @@ impl Transaction {
         database: DatabaseId,
         begun: Result<rockpool_runtime::Transaction, EngineError>,
     ) -> Result<Transaction, DbError> {
-begun.map(|inner| Transaction::from_store(EngineStore::in_database(inner, database))).map_err(begin_error)
-}
+        begun.map(|inner| Transaction::from_store(EngineStore::in_database(inner, database))).map_err(begin_error)
+    }
 
-pub(crate) fn from_store(store: EngineStore) -> Transaction {
-Transaction { store, owner: None, past: None }
-}
+    pub(crate) fn from_store(store: EngineStore) -> Transaction {
+        Transaction { store, owner: None, past: None }
+    }
 
     /// Returns the timestamp up to which this transaction sees commits.
     pub(crate) fn read_timestamp(&self) -> Timestamp {
@@ -74,7 +74,7 @@ Transaction { store, owner: None, past: None }
             CommitStep::Nothing => Ok(None),
             CommitStep::ReleaseLocks => Box::pin(self.request_locks_from_leader(engine)).await.map(|_| None),
             CommitStep::Write => {
-if let Some(conflict) = self.store.check_reservations()? {
+                if let Some(conflict) = self.store.check_reservations()? {
                     return Err(conflict.into());
                 }
                 let releases_locks = self.store.holds_locks();
@@ -107,7 +107,10 @@ fn conflict_cause(key: &[u8]) -> String {
     if is_two_phase_key(key) {
         return "another transaction was prepared or finished meanwhile".to_owned();
     }
-    format!("another transaction changed what this one used, or has locked it or its table, at key \"{}\"", key.escape_ascii())
+    format!(
+        "another transaction changed what this one used, or has locked it or its table, at key \"{}\"",
+        key.escape_ascii()
+    )
 }
 
 fn database_error(error: EngineError) -> DbError {

@@ -57,11 +57,11 @@ impl AuditTrail {
         match output {
             Output::Start { .. } => {
                 let statement = session.current_statement().map(|current| current.statement);
-self.running = statement.and_then(|statement| match statement.kind() {
-StatementKind::Ddl => Some(statement.normalized_text()),
-StatementKind::Role(role) => Some(describe(statement, role)),
-_ => None,
-});
+                self.running = statement.and_then(|statement| match statement.kind() {
+                    StatementKind::Ddl => Some(statement.normalized_text()),
+                    StatementKind::Role(role) => Some(describe(statement, role)),
+                    _ => None,
+                });
             }
             Output::Finished { statement, .. } => {
                 for change in
@@ -75,7 +75,10 @@ _ => None,
                 }
             }
             Output::Flush => {
-                session.schema_changes_committed_by_call().iter().for_each(|change| self.record(change, Outcome::Ok, ""));
+                session
+                    .schema_changes_committed_by_call()
+                    .iter()
+                    .for_each(|change| self.record(change, Outcome::Ok, ""));
             }
             // An error's message may quote values, so only its code is recorded.
             Output::Reply(Reply::Error(error)) => {
@@ -105,9 +108,11 @@ _ => None,
     }
 
     /// Records that the running statement has committed in a transaction of its own.
-pub(super) fn record_own_commit(&mut self) {
-if let Some(change) = self.running.take() { self.record(&change, Outcome::Ok, ""); }
-}
+    pub(super) fn record_own_commit(&mut self) {
+        if let Some(change) = self.running.take() {
+            self.record(&change, Outcome::Ok, "");
+        }
+    }
 
     /// Waits until the records of successful changes are stored, so that a client is told of a change only afterwards.
     pub(super) async fn wait_until_stored(&mut self) {
@@ -133,13 +138,15 @@ if let Some(change) = self.running.take() { self.record(&change, Outcome::Ok, ""
     }
 
     fn record(&mut self, change: &str, outcome: Outcome, detail: &str) {
-let (category, (action, target, options)) = match split_description(change) {
-Some(parts) => (Category::Admin, parts),
-None => (Category::Schema, ("schema.change", change, "")),
-};
-let category = if self.superuser { category } else { Category::User };
-let details: Vec<_> = [options, detail].into_iter().filter(|text| !text.is_empty()).collect();
-self.log.begin(Record::new(category, &self.role, self.from, action, target)).finish(outcome, details.join(", "));
+        let (category, (action, target, options)) = match split_description(change) {
+            Some(parts) => (Category::Admin, parts),
+            None => (Category::Schema, ("schema.change", change, "")),
+        };
+        let category = if self.superuser { category } else { Category::User };
+        let details: Vec<_> = [options, detail].into_iter().filter(|text| !text.is_empty()).collect();
+        self.log
+            .begin(Record::new(category, &self.role, self.from, action, target))
+            .finish(outcome, details.join(", "));
         self.unstored |= outcome == Outcome::Ok;
     }
 }

@@ -105,9 +105,9 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
     output.put_backend_key_data(registered.process, registered.secret);
     let database_id = open.session_role.database.id;
     let locks = SessionLocks::new(&shared.locks, database_id, registered.process, Arc::clone(&registered.slot));
-session.enable_two_phase_commit();
+    session.enable_two_phase_commit();
     let info = session.info_mut();
-info.set_role_executor(Arc::new(TransactionalRoles(shared.database.clone())));
+    info.set_role_executor(Arc::new(TransactionalRoles(shared.database.clone())));
     shared.database.tell_cluster_version(info);
     info.backend_pid = registered.process;
     info.limits.memory = open.role_limits.memory.of_session(shared.options.sql_memory / SESSION_MEMORY_DIVISOR);
@@ -378,14 +378,16 @@ impl Connection {
             }
             Output::Role(role) => {
                 let changed = self.execute_role_statement(&role).await;
-if changed.is_ok() && !self.session.role_shares_transaction() { self.audit.record_own_commit(); }
+                if changed.is_ok() && !self.session.role_shares_transaction() {
+                    self.audit.record_own_commit();
+                }
                 return answer(Input::Ran(StatementResult::done(changed.map(CommandTag::Command))));
             }
             Output::Commit => {
                 let committed = match self.session.two_phase_step().map(|(action, gid)| (action, gid.to_owned())) {
-Some((action, gid)) => Box::pin(self.run_two_phase_step(action, gid)).await,
-None => self.commit_and_finish_job().await,
-};
+                    Some((action, gid)) => Box::pin(self.run_two_phase_step(action, gid)).await,
+                    None => self.commit_and_finish_job().await,
+                };
                 self.audit.observe_commit(&committed);
                 if committed.is_ok() {
                     self.locks.release_transaction_locks().await;
@@ -434,7 +436,9 @@ None => self.commit_and_finish_job().await,
         }
         self.output.encoding = self.session.settings().client_encoding();
         match reply {
-            Reply::Notice(_) if let Some(raised) = self.session.take_raised_notice() => self.output.put_raised_notice(&raised),
+            Reply::Notice(_) if let Some(raised) = self.session.take_raised_notice() => {
+                self.output.put_raised_notice(&raised)
+            }
             reply => self.output.put_reply(reply),
         }
     }
@@ -497,11 +501,11 @@ None => self.commit_and_finish_job().await,
         let statement = self.session.current_statement().map(|current| current.statement);
         let statement = statement.ok_or_else(|| SqlError::internal("there is no current statement"))?;
         database.tell_cluster_version(info);
-if self.session.role_shares_transaction() {
-let (executor, store) = (TransactionalRoles(database.clone()), begun(&mut self.transaction)?.store_mut());
-store.begin_statement(self.registered.process, false);
-return tokio::task::block_in_place(|| executor.execute(statement.text(), store, info)).map(|(tag, _)| tag);
-}
+        if self.session.role_shares_transaction() {
+            let (executor, store) = (TransactionalRoles(database.clone()), begun(&mut self.transaction)?.store_mut());
+            store.begin_statement(self.registered.process, false);
+            return tokio::task::block_in_place(|| executor.execute(statement.text(), store, info)).map(|(tag, _)| tag);
+        }
         let tag = roles::execute_role_statement(database, info, statement, role).await?;
         self.shared.sessions.trigger_role_recheck();
         self.update_root_password(role);

@@ -174,10 +174,10 @@ impl Connection {
                 }
             }
         }
-if last {
-let (store, info, caches) = (begun(&mut self.transaction)?, self.session.info(), self.database.caches());
-tokio::task::block_in_place(|| rockpool_sql::check_copied_references(store, info, caches))?;
-}
+        if last {
+            let (store, info, caches) = (begun(&mut self.transaction)?, self.session.info(), self.database.caches());
+            tokio::task::block_in_place(|| rockpool_sql::check_copied_references(store, info, caches))?;
+        }
         let count = copying.count;
         self.copying = (!last).then_some(copying);
         Ok(RunOutcome::Done(count))

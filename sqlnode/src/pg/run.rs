@@ -156,10 +156,10 @@ impl Connection {
     /// Commits the store's transaction, if there is one.
     pub(super) async fn commit(&mut self) -> Result<(), SqlError> {
         let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
-self.check_before_commit(&mut transaction)?;
+        self.check_before_commit(&mut transaction)?;
         self.prepare_temporary_tables_for_commit(&mut transaction)?;
         let (channels, read_timestamp) = (self.prepare_channels(&mut transaction)?, transaction.read_timestamp());
-let committed = self.commit_on_recent_snapshot(transaction).await.map_err(sql_error);
+        let committed = self.commit_on_recent_snapshot(transaction).await.map_err(sql_error);
         if let Ok(Some(timestamp)) = committed {
             self.last_commit = timestamp;
         }
@@ -171,7 +171,7 @@ let committed = self.commit_on_recent_snapshot(transaction).await.map_err(sql_er
         Ok(())
     }
 
-fn check_before_commit(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
+    fn check_before_commit(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
         if !transaction.store().is_read_only() && !self.fence_on_advisory_locks(transaction)? {
             // The transaction's snapshot predates this node's registration as a lock holder, so it cannot verify the
             // advisory locks taken since.
@@ -179,7 +179,7 @@ fn check_before_commit(&self, transaction: &mut Transaction) -> Result<(), SqlEr
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
         }
         self.check_deferred_constraints(transaction)
-}
+    }
 
     /// Makes a transaction's commit depend on the session still holding its advisory locks. Returns false if the
     /// transaction's snapshot does not show them as held.

@@ -9,7 +9,10 @@ mod session_role;
 mod settings;
 mod verifier;
 
-use rockpool_sql::{RoleAction, RoleChange, RoleExecutor, RoleStatement, SessionInfo, SqlError, SqlState, Statement, StatementKind, Store, Type, Value};
+use rockpool_sql::{
+    RoleAction, RoleChange, RoleExecutor, RoleStatement, SessionInfo, SqlError, SqlState, Statement, StatementKind,
+    Store, Type, Value,
+};
 use rockpool_types::{DatabaseId, DatabaseStore};
 
 use crate::database::{Database, DbError, EngineExecutor, Tx, sql_error, time};
@@ -116,7 +119,10 @@ pub(crate) async fn execute_role_statement(
     statement: &RoleStatement,
 ) -> Result<&'static str, SqlError> {
     let verifier = check_and_hash(database, parsed, statement)?;
-    database.engine_transaction(|executor| change_roles(executor, session, parsed, statement, verifier.as_deref())).await.map_err(sql_error)
+    database
+        .engine_transaction(|executor| change_roles(executor, session, parsed, statement, verifier.as_deref()))
+        .await
+        .map_err(sql_error)
 }
 
 /// Executes role statements in sessions' transactions. It holds the main database.
@@ -129,7 +135,12 @@ impl std::fmt::Debug for TransactionalRoles {
 }
 
 impl RoleExecutor for TransactionalRoles {
-    fn execute(&self, sql: &str, store: &mut dyn Store, session: &SessionInfo) -> Result<(&'static str, String), SqlError> {
+    fn execute(
+        &self,
+        sql: &str,
+        store: &mut dyn Store,
+        session: &SessionInfo,
+    ) -> Result<(&'static str, String), SqlError> {
         let statements = rockpool_sql::parse(sql)?;
         let Some((parsed, StatementKind::Role(statement))) = statements.first().map(|it| (it, it.kind())) else {
             return Err(SqlError::internal("a role statement was expected"));
@@ -145,7 +156,11 @@ impl RoleExecutor for TransactionalRoles {
 }
 
 /// Checks a statement's names, and returns the verifier of its password.
-fn check_and_hash(database: &Database, parsed: &Statement, statement: &RoleStatement) -> Result<Option<String>, SqlError> {
+fn check_and_hash(
+    database: &Database,
+    parsed: &Statement,
+    statement: &RoleStatement,
+) -> Result<Option<String>, SqlError> {
     statement.names.iter().try_for_each(|name| check_name(name, statement.action))?;
     RoleChange::new_name(parsed).map_or(Ok(()), |name| check_name(&name, RoleAction::Create))?;
     match &statement.password {
@@ -154,11 +169,19 @@ fn check_and_hash(database: &Database, parsed: &Statement, statement: &RoleState
     }
 }
 
-fn change_roles(executor: &mut EngineExecutor<'_>, session: &SessionInfo, parsed: &Statement, statement: &RoleStatement, verifier: Option<&str>) -> Result<&'static str, DbError> {
+fn change_roles(
+    executor: &mut EngineExecutor<'_>,
+    session: &SessionInfo,
+    parsed: &Statement,
+    statement: &RoleStatement,
+    verifier: Option<&str>,
+) -> Result<&'static str, DbError> {
     let change = executor.with_store(|store, _, caches| RoleChange::check(parsed, store, session, caches))?;
     write_role_rows(&mut executor.tx(), statement, verifier)?;
     if let (Some(new), [old]) = (RoleChange::new_name(parsed), &statement.names[..]) {
-        executor.tx().execute("UPDATE system.roles SET name = $2 WHERE name = $1", &[Value::text(old), Value::text(new)])?;
+        executor
+            .tx()
+            .execute("UPDATE system.roles SET name = $2 WHERE name = $1", &[Value::text(old), Value::text(new)])?;
     }
     executor.with_store(|store, own_session, caches| change.apply(store, own_session, caches))?;
     Ok(match statement.action {

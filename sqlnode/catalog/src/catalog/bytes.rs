@@ -16,6 +16,12 @@ pub const VERSION_7_TABLE_FORMAT: u8 = 6;
 
 pub struct Writer(Vec<u8>);
 
+impl Default for Writer {
+    fn default() -> Self {
+        Writer::new()
+    }
+}
+
 impl Writer {
     pub fn new() -> Self {
         Writer::with_format(CATALOG_FORMAT_VERSION)

@@ -16,7 +16,11 @@ use crate::database::{DbError, Transaction, sql_error};
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(64));
 
 impl Connection {
-    pub(in crate::pg) async fn run_two_phase_step(&mut self, action: TwoPhaseAction, gid: String) -> Result<(), SqlError> {
+    pub(in crate::pg) async fn run_two_phase_step(
+        &mut self,
+        action: TwoPhaseAction,
+        gid: String,
+    ) -> Result<(), SqlError> {
         self.database.tell_cluster_version(self.session.info());
         match (action, self.transaction.take()) {
             (TwoPhaseAction::Prepare, Some(transaction)) => self.prepare_transaction(transaction, &gid).await,
@@ -27,7 +31,10 @@ impl Connection {
 
     /// Commits an ordinary transaction. That fails if one was prepared in its tables after its snapshot, so a block first
     /// advances where two-phase commit is in use.
-    pub(super) async fn commit_on_recent_snapshot(&mut self, mut transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
+    pub(super) async fn commit_on_recent_snapshot(
+        &mut self,
+        mut transaction: Transaction,
+    ) -> Result<Option<Timestamp>, DbError> {
         let store = transaction.store();
         if !self.session.is_single_statement() && !store.is_read_only() && store.sees_two_phase_commit() {
             Box::pin(transaction.advance_read_snapshot(&self.database, AdvanceTarget::Latest)).await?;
@@ -44,10 +51,12 @@ impl Connection {
             transaction.acquire_pending_locks(&self.database).await.map_err(sql_error)?;
         }
         self.open.session_role.check_still_valid(&transaction, self.database.caches())?;
-        let preparation = block_in_place(|| transaction.store_mut().start_prepare(gid, self.session.info(), self.database.caches()))?;
+        let preparation =
+            block_in_place(|| transaction.store_mut().start_prepare(gid, self.session.info(), self.database.caches()))?;
         let mut attempts = 0;
         loop {
-            let attempt = Transaction::from_store(block_in_place(|| transaction.store().prepare_attempt(&preparation))?);
+            let attempt =
+                Transaction::from_store(block_in_place(|| transaction.store().prepare_attempt(&preparation))?);
             if self.commit_or_back_off(attempt, &mut attempts).await? {
                 // This only releases the locks, which the reservation has replaced. It is harmless if they were lost.
                 let _ = self.database.commit(transaction).await;
@@ -82,7 +91,9 @@ impl Connection {
                 let pause = RETRY_BACKOFF.pause(*attempts, u64::from_le_bytes(self.database.environment().random()));
                 *attempts = attempts.saturating_add(1);
                 let slot = &self.registered.slot;
-                tokio::time::timeout(pause, slot.cancelled()).await.map_or(Ok(false), |()| Err(slot.cancellation_error()))
+                tokio::time::timeout(pause, slot.cancelled())
+                    .await
+                    .map_or(Ok(false), |()| Err(slot.cancellation_error()))
             }
             Err(error) => Err(sql_error(error)),
         }

@@ -73,7 +73,10 @@ async fn a_prepared_transaction_outlives_its_node_and_leader() {
     assert_eq!(answer(&first, "CREATE TABLE t (id int PRIMARY KEY)").await, "");
     assert_eq!(answer(&first, "BEGIN; INSERT INTO t VALUES (1); PREPARE TRANSACTION 'x'").await, "");
     store.partition(1);
-    super::support::eventually("a new leader", async || answer(&second, "SELECT gid FROM pg_prepared_xacts").await == "x").await;
+    super::support::eventually("a new leader", async || {
+        answer(&second, "SELECT gid FROM pg_prepared_xacts").await == "x"
+    })
+    .await;
     assert_eq!(answer(&second, "BEGIN; INSERT INTO t VALUES (1); COMMIT").await, "40001");
     assert_eq!(answer(&second, "COMMIT PREPARED 'x'").await, "");
     assert_eq!(answer(&second, "TABLE t").await, "1");
