@@ -42,8 +42,8 @@ def differences(connection: Connection) -> set[str]:
 def run(engine: Engine) -> None:
     # Each of these connections rolls back its objects.
     with step("objects"), engine.connect() as connection:
-        # Only the next step compares this domain and this check, so that its known gap hides nothing else.
-        equal({line for line in differences(connection) if "'code'" not in line and "'named'" not in line}, set())
+        # Only the next step compares this domain, so that its known gap hides nothing else.
+        equal({line for line in differences(connection) if "'code'" not in line}, set())
         assert "parent" in inspect(connection).get_view_definition("names")
 
     with step("all_objects"), engine.connect() as connection:

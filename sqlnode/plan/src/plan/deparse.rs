@@ -120,7 +120,7 @@ impl Deparser<'_> {
                 let word = if *all { "ALL" } else { "ANY" };
                 let left = self.render_expr(left, ParentKind::Operator);
                 let text = format!("{left} {symbol} {word} ({})", self.render_expr(array, ParentKind::Nothing));
-                self.parenthesize(text, self.needs_no_parentheses(parent))
+                self.parenthesize(text, matches!(parent, ParentKind::Nothing))
             }
             Expr::Array(list, ty) if list.is_empty() => format!("ARRAY[]::{}", self.type_name(ty)),
             Expr::Array(list, _) => format!("ARRAY[{}]", self.render_list(list)),
@@ -340,7 +340,7 @@ impl Deparser<'_> {
             format!("ARRAY[{}]", self.render_list(list))
         };
         let text = format!("{left} {symbol} {word} ({array})");
-        self.parenthesize(text, self.needs_no_parentheses(parent))
+        self.parenthesize(text, matches!(parent, ParentKind::Nothing))
     }
 }
 
