@@ -67,6 +67,13 @@ impl Binder<'_> {
             [.., name] if !routines.is_empty() => name.clone(),
             [name] => name.clone(),
             [schema, name] if schema == PG_CATALOG => name.clone(),
+            // Dumps name the schema into which `uuid-ossp` or `pgcrypto` was installed.
+            [schema, name]
+                if matches!(name.as_str(), "uuid_generate_v4" | "gen_random_uuid")
+                    && self.catalog.schema(schema).is_some() =>
+            {
+                name.clone()
+            }
             [schema, name] if schema == INFORMATION_SCHEMA && name == "_pg_expandarray" => name.clone(),
             _ => {
                 let message = format!("function {} does not exist", parts.join("."));

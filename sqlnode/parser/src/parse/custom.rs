@@ -217,8 +217,18 @@ fn classify_unsupported(parser: &Parser<'_>) -> Option<StatementKind> {
     match (verb.as_str(), starts_with_words(&words[behind..], "IF EXISTS")) {
         // Objects of this kind never exist, so DROP IF EXISTS is a no-op.
         ("DROP", true) => Some(StatementKind::Nothing(tag)),
+        ("DROP", _) if object == "EXTENSION" && names_built_in_extension(parser, behind) => {
+            Some(StatementKind::Nothing(tag))
+        }
         _ => Some(StatementKind::Unsupported(format!("{verb} {object}"))),
     }
+}
+
+/// Returns true if the token at this position is the only name, and that of an extension whose creation stores nothing.
+fn names_built_in_extension(parser: &Parser<'_>, at: usize) -> bool {
+    let Token::Word(name) = &parser.peek_nth_token_ref(at).token else { return false };
+    ["uuid-ossp", "pgcrypto", "btree_gist"].contains(&name.value.to_lowercase().as_str())
+        && parser.peek_nth_token_ref(at + 1).token != Token::Comma
 }
 
 fn comment_on_constraint(parser: &mut Parser<'_>) -> Result<SyntaxTree, ParserError> {

@@ -25,6 +25,7 @@ mod activity;
 mod collations;
 mod data;
 mod distributions;
+mod extensions;
 mod information_schema;
 mod locks;
 mod operators;

@@ -9,9 +9,7 @@ use rockpool_types::{EvalContext, Result, Role, Type, Value, quote_identifier};
 use super::TableDefinition;
 use super::data::{self, data_lines, split_fields};
 use super::operators::type_support_function_oid;
-use super::row::{
-    DEFAULT_TABLESPACE_OID, INTERNAL_EXTENSION_OID, ROOT_ROLE_OID, boolean, char, collation_oid, int4, oid, text,
-};
+use super::row::{DEFAULT_TABLESPACE_OID, ROOT_ROLE_OID, boolean, char, collation_oid, int4, oid, text};
 
 pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_namespace", pg_namespace),
@@ -26,7 +24,7 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_db_role_setting", pg_db_role_setting),
     ("pg_user", pg_user),
     ("pg_settings", settings_rows),
-    ("pg_extension", pg_extension),
+    ("pg_extension", super::extensions::pg_extension),
     ("pg_shadow", pg_shadow),
     ("pg_tablespace", pg_tablespace),
     ("pg_language", pg_language),
@@ -326,14 +324,6 @@ pub(super) fn keywords_rows(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>
         vec![text(word), category, boolean(bare == "t"), text(meaning), text(label)]
     };
     Ok(data_lines(data::KEYWORDS).map(row).collect())
-}
-
-/// Lists `plpgsql`, which PostgreSQL preinstalls and tools expect, and the extension of the cluster's own tables.
-fn pg_extension(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let row = |id: u32, name: &str| {
-        vec![oid(id), text(name), oid(ROOT_ROLE_OID), oid(11), boolean(false), text("1.0"), Value::Null, Value::Null]
-    };
-    Ok(vec![row(13_563, "plpgsql"), row(INTERNAL_EXTENSION_OID, "rockpool")])
 }
 
 fn pg_tablespace(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

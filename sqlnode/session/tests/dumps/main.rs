@@ -163,3 +163,20 @@ fn psql_describes_views_functions_and_operators() {
         assert!(output.contains(expected), "{command}: {output}");
     }
 }
+
+#[test]
+fn a_dump_creates_the_extensions_that_its_tables_need() {
+    let original = Database::empty();
+    assert_eq!(original.psql(["CREATE TABLE days (span daterange, EXCLUDE USING gist (span WITH &&))"]), "");
+    assert!(!original.dump(&[]).contains("EXTENSION"));
+    let table = "CREATE TABLE stays (room uuid DEFAULT public.uuid_generate_v4(), span daterange,
+                 EXCLUDE USING gist (room WITH =, span WITH &&))";
+    assert_eq!(original.psql([r#"CREATE EXTENSION "uuid-ossp" WITH SCHEMA public"#, table]), "");
+    let (dump, path) = (original.dump(&[]), scratch_path("extensions"));
+    for name in [r#""uuid-ossp""#, "btree_gist"] {
+        assert!(dump.contains(&format!("CREATE EXTENSION IF NOT EXISTS {name} WITH SCHEMA pg_catalog;")), "{dump}");
+    }
+    original.run("pg_dump", &["--format", "custom", "--file", &path]);
+    original.run("pg_restore", &["--clean", "--exit-on-error", &path]);
+    assert_eq!(original.dump(&[]), dump);
+}
