@@ -13,9 +13,10 @@ use rockpool_types::codec::KeyOrder;
 
 use super::access::SINGLE_ROW_SCORE;
 use super::cost::rows_needed;
+use super::equivalence::EquivalenceClasses;
 use super::join_search::{
-    Dependent, Edge, Estimate, HASH_PROBE_COST, JoinSearch, JoinTree, Method, Relation, RelationSet, is_subset,
-    rows_per_left_row,
+    Dependent, EDGES_MAX, Edge, Estimate, HASH_PROBE_COST, JoinSearch, JoinTree, Method, Relation, RelationSet,
+    is_subset, rows_per_left_row,
 };
 use super::joins::{hash_if_possible, needs_rerun_per_row};
 use super::order::{order_before_projection, plain_column_sort_key, try_use_index_order};
@@ -119,7 +120,8 @@ impl JoinGraph<'_> {
 
     fn into_plan(mut self, goal: Option<RowGoal>) -> Plan {
         let subquery_conditions: Vec<Vec<Expr>> = self.inputs.iter_mut().map(Input::take_subquery_conditions).collect();
-        let edges = self.edges();
+        let classes = self.add_implied_equalities();
+        let edges = self.edges(&classes);
         let relations: Vec<Relation> = self.inputs.iter().map(|input| self.describe(input)).collect();
         let tree = self.search(&relations, &edges, goal);
         // A condition that runs a subquery for each row goes where there are fewer rows.
@@ -133,9 +135,34 @@ impl JoinGraph<'_> {
         self.build(&tree).with_filter(last)
     }
 
+    /// Connects the inner relations that have equal columns but no condition of their own.
+    fn add_implied_equalities(&mut self) -> EquivalenceClasses {
+        let inner = self.inputs.iter().enumerate().filter(|(_, input)| input.kind == JoinKind::Inner);
+        let inner: RelationSet = inner.fold(0, |set, (at, _)| set | 1 << at);
+        let mut classes = EquivalenceClasses::default();
+        for (relations, condition) in &self.conditions {
+            // The columns of a composite key are estimated together, so they can't be in classes of their own.
+            if relations.count_ones() == 2 && is_subset(*relations, inner) && self.condition_count(*relations) == 1 {
+                classes.add(condition);
+            }
+        }
+        for equality in classes.equalities() {
+            let relations = self.relations_of(&equality);
+            if relations.count_ones() == 2 && self.condition_count(relations) == 0 && self.conditions.len() < EDGES_MAX
+            {
+                self.conditions.push((relations, equality));
+            }
+        }
+        classes
+    }
+
+    fn condition_count(&self, relations: RelationSet) -> usize {
+        self.conditions.iter().filter(|(read, _)| *read == relations).count()
+    }
+
     /// Describes the conditions, with one edge for all equalities between the same relations. Also adds what an OR implies for
     /// single tables to their scans.
-    fn edges(&mut self) -> Vec<Edge> {
+    fn edges(&mut self, classes: &EquivalenceClasses) -> Vec<Edge> {
         let (mut edges, mut equalities) = (Vec::new(), BTreeMap::<_, Vec<(&Expr, &Expr)>>::new());
         for (relations, condition) in &self.conditions {
             if let Expr::Compare { op: CompareOp::Eq, left, right } = condition
@@ -155,13 +182,14 @@ impl JoinGraph<'_> {
                     scan.conditions.push(implied);
                 }
             }
-            edges.push(Edge { relations: *relations, selectivity: selectivity.min(1.0), sides: None });
+            edges.push(Edge { relations: *relations, selectivity: selectivity.min(1.0), sides: None, class: None });
         }
         for ((a, b), pairs) in equalities {
             edges.push(Edge {
                 relations: a | b,
                 selectivity: self.estimator.equality_selectivity(&pairs),
                 sides: Some((a, b)),
+                class: if let [(left, right)] = pairs[..] { classes.class_of(left, right) } else { None },
             });
         }
         edges

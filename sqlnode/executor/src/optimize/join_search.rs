@@ -68,6 +68,8 @@ pub(super) struct Edge {
     pub(super) selectivity: f64,
     /// For an equality, the relations that each side reads.
     pub(super) sides: Option<(RelationSet, RelationSet)>,
+    /// Of the equalities in one equivalence class, only the first at a join removes rows.
+    pub(super) class: Option<usize>,
 }
 
 pub(super) struct JoinTree {
@@ -184,10 +186,14 @@ impl JoinSearch<'_> {
     /// read. Returns `None` for a cross product that can be avoided.
     fn connection(&self, left: RelationSet, right: RelationSet) -> Option<(f64, bool, RelationSet)> {
         let (mut selectivity, mut has_hash_key, mut read) = (1.0, false, 0);
+        let mut counted_classes = Vec::new();
         let separates = |a, b| is_subset(a, left) && is_subset(b, right);
         for edge in self.edges {
             if is_subset(edge.relations, left | right) && edge.relations & left != 0 && edge.relations & right != 0 {
-                selectivity *= edge.selectivity;
+                if edge.class.is_none_or(|class| !counted_classes.contains(&class)) {
+                    selectivity *= edge.selectivity;
+                    counted_classes.extend(edge.class);
+                }
                 has_hash_key |= edge.sides.is_some_and(|(a, b)| separates(a, b) || separates(b, a));
                 read |= edge.relations;
             }

@@ -24,6 +24,7 @@ mod access;
 mod barrier;
 mod cache;
 mod cost;
+mod equivalence;
 mod fold;
 mod indexed_expressions;
 mod inline;

@@ -87,3 +87,16 @@ fn a_partial_index_is_used_only_if_the_conditions_imply_its_predicate() {
         }
     }
 }
+
+#[test]
+fn tables_join_through_an_implied_equality() {
+    let mut db = Database::new(
+        "CREATE TABLE a (x int); CREATE TABLE b (x int); CREATE TABLE c (x int);
+         INSERT INTO a SELECT generate_series(1, 20); INSERT INTO c VALUES (3), (NULL), (99);
+         INSERT INTO b SELECT i % 20 FROM generate_series(1, 2000) i; ANALYZE",
+    );
+    let query = "SELECT count(*) FROM a, b, c WHERE a.x = b.x AND b.x = c.x";
+    let plan = db.explain(query);
+    assert!(plan.lines().any(|line| line.ends_with("on a.x = c.x") || line.ends_with("on c.x = a.x")), "{plan}");
+    db.assert_same_unoptimized(query);
+}
