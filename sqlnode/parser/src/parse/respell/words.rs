@@ -13,6 +13,7 @@ impl Respeller {
             K::NATIONAL if matches!(keyword(rest.get(1)), K::CHAR | K::CHARACTER) || is_word(rest.get(1), "bpchar") => {
                 return Some(1);
             }
+            K::WITH if keyword(rest.get(1)) != K::TIME => return self.end_time_type(&rest[0]),
             K::NCHAR => return self.replace_nchar(rest),
             K::CEIL | K::EXTRACT | K::FLOOR | K::OVERLAY | K::POSITION | K::SUBSTR | K::SUBSTRING
                 if is_token(self.out.last(), &Token::Period) =>
@@ -57,6 +58,17 @@ impl Respeller {
         // The memory of a statement's tokens is already charged, so one must not become many.
         (symbol.len() <= head.len() + 4).then(|| self.emit(token.span, operator.into_iter().chain(signs)))?;
         Some(1)
+    }
+
+    /// Completes the type in `x::timestamp WITH NO DATA`, where `sqlparser` would insist on `TIME ZONE`.
+    fn end_time_type(&mut self, with: &TokenWithSpan) -> Option<usize> {
+        let last = self.out.last()?;
+        let precision_tokens = if last.token == Token::RParen { 3 } else { 0 };
+        let (span, mut before) = (last.span, self.out.iter().rev().skip(precision_tokens));
+        let is_cast =
+            matches!(keyword(before.next()), K::TIME | K::TIMESTAMP) && is_token(before.next(), &Token::DoubleColon);
+        is_cast.then(|| self.emit(span, ["WITHOUT", "TIME", "ZONE"].map(Token::make_keyword)))?;
+        Some(self.copy(with))
     }
 
     fn replace_nchar(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
