@@ -61,6 +61,13 @@ impl Deparser<'_> {
                 table.columns[id.table_position()].name.clone()
             }
             Expr::Column { id, .. } => self.render_column(id.table_position()),
+            // Two bare row constructors would be compared field by field, where NULLs are not equal.
+            Expr::Compare { op, left, right }
+                if [left, right].iter().all(|side| matches!(***side, Expr::Record(_, None))) =>
+            {
+                let [left, right] = [left, right].map(|side| Expr::Record(vec![Expr::clone(side)], None));
+                self.render_operator(&left, op.symbol(), &right, parent)
+            }
             Expr::Compare { op, left, right } => self.render_operator(left, op.symbol(), right, parent),
             Expr::Call { function, args, .. } if let Some(routine) = function.routine() => {
                 self.render_routine_call(routine.oid, args)
