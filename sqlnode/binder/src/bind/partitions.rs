@@ -31,7 +31,14 @@ impl Binder<'_> {
     pub(super) fn excludes_partitions(&self, name: &ast::ObjectName, entry: &ScopeTable) -> bool {
         entry.oid.is_some_and(|id| self.catalog.partitions.is_partitioned(id))
             && self.source.extracted_clauses().follows_only(name)
-            && !self.source.text().contains(rockpool_parser::copy::COPIED_TABLE)
+            && !self.is_copied(name)
+    }
+
+    /// Returns true for the table in the query that a `COPY … TO` generates.
+    fn is_copied(&self, name: &ast::ObjectName) -> bool {
+        let start = name.0.first().and_then(|part| part.as_ident()).map(|it| self.source.byte_offset(it.span.start));
+        let before = start.and_then(|start| self.source.text().get(..start));
+        before.is_some_and(|before| before.trim_end().ends_with(rockpool_parser::copy::COPIED_TABLE))
     }
 
     /// Returns the `tableoid` of a row that a descendant may store. A partition follows from the row's values.
