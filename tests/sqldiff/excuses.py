@@ -19,10 +19,6 @@ def runs_any_full_join(_: Statement, expected: Answer, actual: Answer) -> bool:
     return expected.status == "0A000" and expected.error.startswith("FULL JOIN") and not actual.error
 
 
-def refuses_arrays(statement: Statement, _: Answer, actual: Answer) -> bool:
-    return statement.feature == "ordered_set_aggregates" and actual.status == "0A000" and "of arrays" in actual.error
-
-
 def rejects_time_differently(statement: Statement, expected: Answer, actual: Answer) -> bool:
     is_cast = statement.feature == "casts_and_errors" and statement.sql.endswith(("::text::timetz", "::text::interval"))
     return is_cast and {expected.status, actual.status} <= INVALID_TIMES
@@ -33,7 +29,6 @@ EXCUSES: dict[str, Callable[[Statement, Answer, Answer], bool]] = {
     "If several rows violate different constraints": violates_several,
     "Text that is no valid `timetz` or `interval`": rejects_time_differently,
     "`FULL JOIN` takes any condition": runs_any_full_join,
-    "`mode` and `percentile_disc` of arrays": refuses_arrays,
 }
 
 

@@ -40,7 +40,7 @@ pub(super) fn estimate_token_memory(sql: &str) -> Result<(usize, usize)> {
 /// Lists dominate, because each element is as large as the largest item variant, and a `Vec` starts with capacity four.
 pub(super) fn estimate_tree_memory(sql: &str, tokens: &[TokenWithSpan]) -> Result<usize> {
     const BYTES_PER_STATEMENT: usize = 4_000;
-    const BYTES_PER_QUERY: usize = 12_000;
+    const BYTES_PER_QUERY: usize = 12_500;
     const BYTES_PER_TABLE: usize = 3_500;
     const BYTES_PER_SELECT_ITEM: usize = 2_200;
     const BYTES_PER_VALUE: usize = 520;

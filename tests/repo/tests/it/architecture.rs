@@ -108,7 +108,8 @@ fn crate_dependencies_match_architecture_doc() -> Result<()> {
                 all[name].contains(third_party),
                 "ARCHITECTURE.md gives {third_party} to {name}, which does not use it"
             );
-            let others = all.iter().find(|(other, theirs)| *other != name && theirs.contains(third_party));
+            let may_name = |other: &String| documented.get(other).is_some_and(|it| it.exclusive.contains(third_party));
+            let others = all.iter().find(|(other, theirs)| !may_name(other) && theirs.contains(third_party));
             assert!(
                 others.is_none(),
                 "{third_party} is reserved for {name}, but {:?} depends on it",
