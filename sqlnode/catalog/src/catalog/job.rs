@@ -8,7 +8,7 @@ use super::{Index, StoredExpr, Table};
 /// of the job or fails to commit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableJob {
-    /// An OID, which also names the job's [`JobProgress`].
+    /// An OID, which also names the job's `JobProgress`.
     pub id: u32,
     /// The definition that replaces the table when the job succeeds. The job fills the indexes that only it has.
     pub target: Table,

@@ -9,7 +9,7 @@ use rockpool_types::{Type, Value};
 const SEED: u64 = 0x7a5b_2236_7996_dcfd;
 const COMBINING_OFFSET: u64 = 0x49a0_f4dd_15e5_a8e3;
 
-/// Returns true for the types that [`hash_key`] knows.
+/// Returns true for the types that `hash_key` knows.
 pub fn is_hashable(ty: &Type) -> bool {
     use Type::*;
     matches!(ty, Bool | Int2 | Int4 | Int8 | Oid | Float4 | Float8 | Numeric(_) | Uuid | Bytea)

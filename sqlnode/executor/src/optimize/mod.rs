@@ -9,10 +9,10 @@
 //! As bound, a correlated subquery or lateral join reruns and rereads its tables for each outer row. That is correct
 //! but quadratic. Three techniques speed it up, from the most effective to the most general:
 //!
-//! 1. [`unnest_subqueries`] turns top-level conditions (`WHERE EXISTS`, `NOT EXISTS`, `IN`) into joins, as well as lateral
+//! 1. `unnest_subqueries` turns top-level conditions (`WHERE EXISTS`, `NOT EXISTS`, `IN`) into joins, as well as lateral
 //!    subqueries whose outer references are only in conditions. Joins can be reordered, can use hashing or an index on
 //!    either side, and store only keys where those suffice.
-//! 2. [`materialize_repeated_subplans`] leaves a subquery in place, which preserves lazy evaluation, error timing and three-valued logic,
+//! 2. `materialize_repeated_subplans` leaves a subquery in place, which preserves lazy evaluation, error timing and three-valued logic,
 //!    but materializes its input and indexes it by key. This works in any position (under OR, in CASE, ON or RETURNING,
 //!    at any depth) and with any content (grouping, LIMIT, set operations).
 //! 3. A subquery that does more than look up rows is memoized by the outer values that it reads.
@@ -53,7 +53,7 @@ use rockpool_plan::env::Runtime;
 use rockpool_plan::{Expr, Plan};
 use rockpool_types::Type;
 
-/// The set of enabled optimizer rules, with one bit per entry of [`RULES`].
+/// The set of enabled optimizer rules, with one bit per entry of `RULES`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rules(u32);
 
