@@ -1,4 +1,4 @@
-// Unicode folding for comparing typed text with names and messages, as in proto/text/src/fold.rs.
+// Unicode folding for comparing typed text with names and messages, as in proto/support/text/src/fold.rs.
 
 const INVISIBLE = /\u034f|[\ufe00-\ufe0f]|[\u00ad\u061c\u180e\u200b-\u200f\u202a-\u202e\u2060-\u206f\ufeff]/g;
 const OPTIONAL_MARKS = /[\u0300-\u036f\u0591-\u05bd\u05bf\u05c1\u05c2\u05c7\u064b-\u065f\u0670]|\u0640/g;

@@ -12,7 +12,7 @@ use super::{is_catalog_outdated, migrate};
 use crate::database::{Database, SystemEnvironment};
 
 /// The whole store of a node with two accounts in one pool, as hexadecimal keys and values.
-const FORMAT_1_STORE_HEX: &str = include_str!("../../sql/tests/data/format1.hex");
+const FORMAT_1_STORE_HEX: &str = include_str!("../../lang/sql/tests/data/format1.hex");
 
 /// Returns a database with empty caches, as after a restart.
 fn database_with_cold_caches(engine: &Engine) -> Database {

@@ -73,7 +73,7 @@ impl Database {
 
 /// Collects every statement from the test scripts and recorded results of `rockpool-sql`.
 fn statements_of_tests() -> Vec<String> {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sqlnode/sql/tests");
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sqlnode/lang/sql/tests");
     let files = ["answers", "scripts"]
         .into_iter()
         .flat_map(|name| fs::read_dir(tests.join(name)).expect("the SQL test folder exists"));

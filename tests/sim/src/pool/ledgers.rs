@@ -1,4 +1,4 @@
-//! The cluster's ledger service: a key-value model of `sqlnode/metadata/src/services/ledgers.rs` around the production
+//! The cluster's ledger service: a key-value model of `sqlnode/control/metadata/src/services/ledgers.rs` around the production
 //! [`Sequencer`].
 //!
 //! ```text

@@ -1,4 +1,4 @@
-//! Restores from a backup at random moments: a key-value model of `sqlnode/metadata/src/services/resync.rs`, around the
+//! Restores from a backup at random moments: a key-value model of `sqlnode/control/metadata/src/services/resync.rs`, around the
 //! production `Sequencer::take_back`.
 //!
 //! ```text

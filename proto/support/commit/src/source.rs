@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const ABBREVIATED_LENGTH: usize = 7;
-const ARCHIVE_FILE: &str = "proto/commit/archive-commit";
+const ARCHIVE_FILE: &str = "proto/support/commit/archive-commit";
 
 /// The Git commit that `--version` shows, and the files that it was read from.
 pub(crate) struct Commit {
@@ -93,8 +93,8 @@ mod tests {
     fn repository() -> (tempfile::TempDir, String) {
         let folder = tempfile::tempdir().unwrap();
         let root = folder.path();
-        fs::create_dir_all(root.join("proto/commit")).unwrap();
-        fs::write(root.join("proto/commit/.gitattributes"), include_str!("../.gitattributes")).unwrap();
+        fs::create_dir_all(root.join("proto/support/commit")).unwrap();
+        fs::write(root.join("proto/support/commit/.gitattributes"), include_str!("../.gitattributes")).unwrap();
         fs::write(root.join(ARCHIVE_FILE), "$Format:%H$\n").unwrap();
         git(root, &["init"]);
         git(root, &["add", "."]);

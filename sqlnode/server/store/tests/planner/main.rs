@@ -9,5 +9,5 @@ mod scans;
 mod spilling;
 mod statistics;
 mod tpch;
-#[path = "../../../../bench/src/analytics/tpch_queries.rs"]
+#[path = "../../../../../bench/src/analytics/tpch_queries.rs"]
 mod tpch_queries;

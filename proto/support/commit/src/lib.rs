@@ -14,7 +14,7 @@ use proc_macro::TokenStream;
 ///
 /// 1. the environment variable `ROCKPOOL_COMMIT` (a full hash is abbreviated, other text is used as it is);
 /// 2. `HEAD` of the Git checkout or worktree at the workspace root;
-/// 3. the hash that `git archive` wrote into `proto/commit/archive-commit`;
+/// 3. the hash that `git archive` wrote into `proto/support/commit/archive-commit`;
 /// 4. `"unknown"`.
 ///
 /// ```
