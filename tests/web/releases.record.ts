@@ -5,6 +5,7 @@ import { randomBytes } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { Message, TabAnswers } from "./releases";
+import { storeFiles } from "./releases.files";
 import { askToLink, isIn, press } from "./steps";
 import { exportStorage } from "./storage";
 import { digest, finished, serve } from "./tabs";
@@ -18,7 +19,7 @@ async function extendSessions(world: World): Promise<void> {
   execFileSync("psql", ["-X", "-v", "ON_ERROR_STOP=1", target, "-c", statement], { env });
 }
 
-test("a tab with an identity, a history and a download", async ({ world }) => {
+test("a tab with an identity, a history, offers and downloads", async ({ world }) => {
   const to = process.env.ROCKPOOL_RECORD_TO;
   if (!to) throw new Error("ROCKPOOL_RECORD_TO names no folder: run make release-fixtures");
   const origin = await serve(world);
@@ -42,6 +43,8 @@ test("a tab with an identity, a history and a download", async ({ world }) => {
   await section(page, "Files");
   await press(page, "Download chart.bin");
   await finished(page, "chart.bin");
+  await page.goBack();
+  await storeFiles(page, ann);
 
   const context = page.context();
   await page.close();
@@ -56,6 +59,7 @@ test("a tab with an identity, a history and a download", async ({ world }) => {
     deviceId: history[0].device_id,
     texts: history.map((it) => it.text),
     download: { name: "chart.bin", sha256: await digest(source) },
+    hasFiles: true,
   };
   writeFileSync(join(to, "tab.json"), `${JSON.stringify(answers, null, 2)}\n`);
 });

@@ -4,12 +4,13 @@ import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { Message, TabAnswers } from "./releases";
+import { checkFilesAlone, checkFilesTogether } from "./releases.files";
 import { isIn } from "./steps";
 import { type OriginStorage, importStorage } from "./storage";
 import { digest, save, serve } from "./tabs";
 import { expect, message, say, section, test } from "./world";
 
-const RELEASES = "tests/releases";
+const RELEASES = process.env.ROCKPOOL_RELEASES ?? "tests/releases";
 const withTab = readdirSync(RELEASES).filter((release) => existsSync(join(RELEASES, release, "tab.json")));
 if (!withTab.length) throw new Error(`no release in ${RELEASES} has a tab`);
 
@@ -21,15 +22,19 @@ for (const release of withTab) {
     const archive = join(RELEASES, release, "tab.tar.gz");
     execFileSync("tar", ["--no-same-owner", "--warning=no-timestamp", "-xpzf", archive, "-C", world.folder]);
     const origin = await serve(world);
-    const context = await world.browser.newContext();
+    // Tall enough for the whole conversation, of which the page renders only what is in view.
+    const context = await world.browser.newContext({ viewport: { width: 1200, height: 3000 } });
     await importStorage(context, origin, readJson(join(world.folder, "storage.json")) as OriginStorage);
 
     // No other device runs yet, so all of this comes from the tab's own storage.
     const page = world.watch(await context.newPage());
+    // Without a folder picker, the page saves a folder's files one by one.
+    await page.addInitScript(() => delete window.showDirectoryPicker);
     await page.goto(origin);
     await isIn(page);
     await expect(page.getByRole("article")).toContainText(expected.texts);
     await expect(message(page, "this one is retracted")).toHaveCount(0);
+    if (expected.hasFiles) await checkFilesAlone(page);
     await section(page, "Files");
     expect(await digest(await save(page, expected.download.name))).toBe(expected.download.sha256);
 
@@ -43,5 +48,6 @@ for (const release of withTab) {
     expect(history.find((it) => it.text === "written after the upgrade")?.device_id).toBe(expected.deviceId);
     await ann.run("say", "and an answer");
     await expect(message(page, "and an answer")).toBeVisible();
+    if (expected.hasFiles) await checkFilesTogether(page, ann);
   });
 }

@@ -13,4 +13,6 @@ export interface TabAnswers {
   /** The texts that the tab showed, in order. */
   texts: string[];
   download: { name: string; sha256: string };
+  /** Whether the tab also has what `releases.files.ts` stores. */
+  hasFiles?: boolean;
 }

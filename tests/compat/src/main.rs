@@ -8,8 +8,9 @@ use std::path::Path;
 
 fn main() -> Result<()> {
     match std::env::args().skip(1).collect::<Vec<_>>().iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        ["data", to] => fixture::record(Path::new(to)),
+        ["data", to] => fixture::record(Path::new(to), None),
+        ["data", to, part] => fixture::record(Path::new(to), Some(part)),
         ["surface", sources, to] => Surface::observe(Path::new(sources), &Surface::default())?.write(Path::new(to)),
-        _ => bail!("usage: ROCKPOOL_BIN_DIR=BINARIES rockpool-releases data TO | surface SOURCES TO"),
+        _ => bail!("usage: ROCKPOOL_BIN_DIR=BINARIES rockpool-releases data TO [PART] | surface SOURCES TO"),
     }
 }

@@ -2,10 +2,12 @@
 
 use crate::surface::{Kind, Surface, accepts_command};
 use anyhow::{Context, Result, ensure};
-use rockpool_e2e::process::binary;
+use rockpool_e2e::process::{TIMEOUT_FACTOR, binary};
 use rockpool_e2e::{Device, Node, OpenPool, wait_until};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::cell::RefCell;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -69,6 +71,43 @@ impl TestEnv {
         Ok(())
     }
 
+    /// Sends a request to the local API, and records it with its reply. Returns `ok`, which is null on an error.
+    pub(crate) fn try_request(&self, device: &Device, mut request: Value) -> Result<Value> {
+        let mut stream = UnixStream::connect(device.home.join("daemon.sock"))?;
+        stream.set_read_timeout(Some(DEADLINE * TIMEOUT_FACTOR))?;
+        request["id"] = json!(1);
+        writeln!(stream, "{request}")?;
+        let name =
+            [&request["kind"], &request["what"]].map(Value::as_str).into_iter().flatten().collect::<Vec<_>>().join(" ");
+        for line in BufReader::new(stream).lines() {
+            let reply: Value = serde_json::from_str(&line?)?;
+            if reply.get("ok").is_some() {
+                self.record_json(&format!("api {name} request"), &request);
+                self.record_json(&format!("api {name} reply"), &reply);
+            } else if reply.get("error").is_some() {
+                self.record_json("api error", &reply);
+            } else {
+                continue;
+            }
+            return Ok(reply["ok"].clone());
+        }
+        None.with_context(|| format!("no answer to {request}"))
+    }
+
+    /// Sends a request that must succeed.
+    pub(crate) fn request(&self, device: &Device, request: Value) -> Result<Value> {
+        let answer = self.try_request(device, request.clone())?;
+        ensure!(!answer.is_null(), "the local API refused {request}");
+        Ok(answer)
+    }
+
+    /// Runs a `rockpool-node` command on the node's folder. It must succeed. Returns its standard output.
+    pub(crate) fn run_on_node(&self, command: &str, arguments: &[&str]) -> Result<String> {
+        let mut words: Vec<&str> = command.split(' ').chain(arguments.iter().copied()).collect();
+        words.extend(["--data", path_as_utf8(&self.node.data)?]);
+        run_node_checked(&words)
+    }
+
     pub(crate) fn sign_up(&self, home: &str, login: &str, display: &str) -> Result<Device> {
         let device = self.device(home)?;
         let arguments = [login, "--display", display, "--device", home, "--password-file", "-"];
@@ -128,11 +167,11 @@ pub(crate) fn node_command(words: &[&str]) -> Result<Output> {
     Ok(Command::new(binary("rockpool-node")?).args(words).output()?)
 }
 
-/// Runs `rockpool-node`, which must succeed.
-pub(crate) fn run_node_checked(words: &[&str]) -> Result<()> {
+/// Runs `rockpool-node`, which must succeed, and returns its standard output.
+pub(crate) fn run_node_checked(words: &[&str]) -> Result<String> {
     let output = node_command(words)?;
     ensure!(output.status.success(), "rockpool-node {words:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Returns a string field of a JSON object.

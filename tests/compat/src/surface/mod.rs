@@ -102,9 +102,10 @@ impl Surface {
     }
 
     fn covers(&self, kind: Kind, item: &str) -> bool {
+        let Some(items) = self.0.get(&kind) else { return false };
         match item.strip_suffix(ANY_TYPE).filter(|_| kind == Kind::Json) {
-            Some(key) => self.items(kind).any(|own| own.starts_with(key)),
-            None => self.0.get(&kind).is_some_and(|items| items.contains(item)),
+            Some(key) => items.range(key.to_owned()..).next().is_some_and(|own| own.starts_with(key)),
+            None => items.contains(item),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::fixture::write::{Pool, SECOND_POOL};
 use crate::surface::Kind;
-use crate::test_env::{DEADLINE, PASSWORD, POOL, TestEnv, string_field};
+use crate::test_env::{DEADLINE, PASSWORD, POOL, TestEnv, path_as_utf8, string_field};
 use anyhow::Result;
 use rockpool_e2e::OpenPool;
 use serde_json::Value;
@@ -45,7 +45,41 @@ pub(super) fn run(env: &TestEnv, pool: &mut Pool) -> Result<()> {
         env.run(ann, "report", &["bob", "flood"])?;
         env.run(ann, "reports", &[])?;
     }
+    change_settings(env, pool)?;
     end_membership_and_account(env, pool)
+}
+
+/// Changes the settings of a device and of a pool, and undoes those that would affect later steps.
+fn change_settings(env: &TestEnv, Pool { ann, .. }: &Pool) -> Result<()> {
+    let inbox = path_as_utf8(&env.root)?;
+    let steps: [(&str, &[&str]); 17] = [
+        ("block", &["bob"]),
+        ("block", &["bob", "--undo"]),
+        ("mute", &["bob"]),
+        ("mute", &["bob", "--undo"]),
+        ("moderation", &["on"]),
+        ("privacy", &["--typing", "off"]),
+        ("limit", &["--up", "1GB", "--down", "1GB"]),
+        ("lan", &[]),
+        ("accept", &["bob", "--to", inbox]),
+        ("accept", &["bob", "--undo"]),
+        ("mirror", &[POOL]),
+        ("picture", &["--remove"]),
+        ("passkey ls", &[]),
+        ("pool log", &[POOL]),
+        ("pool create", &["lagoon"]),
+        ("pool rename", &["lagoon", "bay"]),
+        ("pool delete", &["bay", "--yes"]),
+    ];
+    for (command, arguments) in steps {
+        env.run_if_present(ann, command, arguments)?;
+    }
+    if env.has_command("receipts")? {
+        let first = string_field(&ann.must(&["history", "-n", "1000"])?[0], "id")?;
+        env.run(ann, "receipts", &[&first])?;
+        env.run(ann, "uploads", &[])?;
+    }
+    Ok(())
 }
 
 /// Runs the commands that end memberships, sessions and accounts, using a third account.

@@ -2,6 +2,7 @@
 
 use super::http::Client;
 use crate::fixture::sql;
+use crate::fixture::write::SECOND_POOL;
 use crate::surface::{Kind, accepts_command};
 use crate::test_env::{DEADLINE, PASSWORD, TestEnv, node_command, path_as_utf8, string_field};
 use anyhow::{Context, Result};
@@ -15,6 +16,7 @@ pub(super) fn run(env: &TestEnv) -> Result<()> {
     sql::populate_database(node)?;
     sql::record_query_results(node)?;
     record_exit_statuses(env)?;
+    record_administration(env)?;
 
     // Starts a second node, because some metrics and JSON keys exist only with a follower.
     let mut second = Node::new(&env.root.join("second"))?;
@@ -65,6 +67,33 @@ fn record_exit_statuses(env: &TestEnv) -> Result<()> {
     Ok(())
 }
 
+/// Records the JSON of the operator's commands. Only the pool that no device has open is suspended.
+fn record_administration(env: &TestEnv) -> Result<()> {
+    let steps: [(&str, &[&str]); 11] = [
+        ("accounts list", &[]),
+        ("accounts set-quota", &["ann", "--pools", "9"]),
+        ("accounts show", &["ann"]),
+        ("pools set-quota", &[SECOND_POOL, "--members", "9"]),
+        ("pools suspend", &[SECOND_POOL, "--reason", "under review"]),
+        ("pools list", &[]),
+        ("pools show", &[SECOND_POOL]),
+        ("pools resume", &[SECOND_POOL]),
+        ("audit", &[]),
+        ("ca status", &[]),
+        ("backup status", &[]),
+    ];
+    for (command, arguments) in steps {
+        let name = format!("rockpool-node {command}");
+        if accepts_command(&name)? {
+            let output = env.run_on_node(command, &[arguments, &["--json"]].concat())?;
+            for value in serde_json::Deserializer::from_str(&output).into_iter() {
+                env.record_json(&name, &value?);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Records each metric family's type, and each sample's name and label names.
 fn record_metrics(env: &TestEnv) -> Result<()> {
     // The gauges are refreshed only at the console's sampling interval.
@@ -102,6 +131,14 @@ fn exercise_http_routes(env: &TestEnv) -> Result<()> {
     client.headers = format!("Authorization: Bearer {}\r\n", string_field(&login, "ticket")?);
     for route in ["GET /api/overview", "GET /api/statements", "POST /api/tokens"] {
         client.request(route, "")?;
+    }
+    client.request("GET /api/tables", "")?;
+    for (kind, subject) in [("accounts", "ann"), ("pools", SECOND_POOL)] {
+        let list = format!("/api/administration/{kind}");
+        let path = format!("{list}/{subject}");
+        client.request(&format!("GET {list}"), "")?;
+        client.request_at(&format!("GET {list}/{{subject}}"), &path, "")?;
+        client.request_at(&format!("POST {list}/{{subject}}"), &path, r#"{"action":"resume"}"#)?;
     }
     client.request_at("GET /api/history", "/api/history?seconds=60", "")?;
     client.request_at("DELETE /api/members/{node} of an unknown node", "/api/members/9", "")?;

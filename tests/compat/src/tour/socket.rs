@@ -1,52 +1,23 @@
 //! Exercises the device's local API by writing requests to `daemon.sock`.
 
+use crate::fixture::sharing::offer_id;
 use crate::fixture::write::Pool;
-use crate::test_env::{DEADLINE, TestEnv, string_field, wait_for_offer};
-use anyhow::{Context, Result, ensure};
-use rockpool_e2e::Device;
-use rockpool_e2e::process::TIMEOUT_FACTOR;
-use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixStream;
-
-/// Sends a request and records it with its reply. Returns the reply's `ok` field, which is null on an error.
-fn try_request(env: &TestEnv, device: &Device, mut request: Value) -> Result<Value> {
-    let mut stream = UnixStream::connect(device.home.join("daemon.sock"))?;
-    stream.set_read_timeout(Some(DEADLINE * TIMEOUT_FACTOR))?;
-    request["id"] = json!(1);
-    writeln!(stream, "{request}")?;
-    let name =
-        [&request["kind"], &request["what"]].map(Value::as_str).into_iter().flatten().collect::<Vec<_>>().join(" ");
-    for line in BufReader::new(stream).lines() {
-        let reply: Value = serde_json::from_str(&line?)?;
-        if reply.get("ok").is_some() {
-            env.record_json(&format!("api {name} request"), &request);
-            env.record_json(&format!("api {name} reply"), &reply);
-        } else if reply.get("error").is_some() {
-            env.record_json("api error", &reply);
-        } else {
-            continue;
-        }
-        return Ok(reply["ok"].clone());
-    }
-    None.with_context(|| format!("no answer to {request}"))
-}
+use crate::test_env::{TestEnv, string_field, wait_for_offer};
+use anyhow::Result;
+use serde_json::json;
 
 pub(super) fn exercise_socket_requests(env: &TestEnv, Pool { ann, bob, .. }: &Pool) -> Result<()> {
-    let ask = |device: &Device, request: Value| -> Result<Value> {
-        let answer = try_request(env, device, request.clone())?;
-        ensure!(!answer.is_null(), "the local API refused {request}");
-        Ok(answer)
-    };
-    let message = string_field(&ask(ann, json!({ "kind": "say", "text": "over the socket" }))?["message"], "id")?;
+    let message =
+        string_field(&env.request(ann, json!({ "kind": "say", "text": "over the socket" }))?["message"], "id")?;
     let source = env.root.join("files/shared/socket.txt");
     std::fs::write(&source, "over the socket\n")?;
-    let offer = string_field(&ask(bob, json!({ "kind": "send", "paths": [source] }))?["offered"], "id")?;
+    let offer = string_field(&env.request(bob, json!({ "kind": "send", "paths": [source] }))?["offered"], "id")?;
     wait_for_offer(ann, &offer)?;
-    ask(ann, json!({ "kind": "get", "offer": offer, "to": env.root.join("files/socket") }))?;
-    ask(ann, json!({ "kind": "status" }))?;
-    ask(ann, json!({ "kind": "offers" }))?;
-    ask(ann, json!({ "kind": "history", "limit": 100, "before": message }))?;
+    let inbox = env.root.join("files/socket");
+    env.request(ann, json!({ "kind": "get", "offer": offer, "to": inbox }))?;
+    env.request(ann, json!({ "kind": "status" }))?;
+    env.request(ann, json!({ "kind": "offers" }))?;
+    env.request(ann, json!({ "kind": "history", "limit": 100, "before": message }))?;
 
     // Requests that earlier releases reject. A rejected request is not recorded, so the compatibility check reports it
     // as missing if some release accepted it.
@@ -76,11 +47,30 @@ pub(super) fn exercise_socket_requests(env: &TestEnv, Pool { ann, bob, .. }: &Po
         json!({ "kind": "board", "what": "svg" }),
         json!({ "kind": "board", "what": "undo" }),
         json!({ "kind": "board", "what": "clear", "everybody": false }),
+        json!({ "kind": "whispers", "with": "bob", "limit": 10 }),
+        json!({ "kind": "whisper_threads" }),
+        json!({ "kind": "moderation", "what": "show" }),
+        json!({ "kind": "undelivered" }),
+        json!({ "kind": "mailbox_busy" }),
+        json!({ "kind": "mark_read", "message": message }),
+        json!({ "kind": "typing", "active": false }),
+        json!({ "kind": "privacy", "read_marks": true, "typing": true }),
+        json!({ "kind": "past_offers", "words": ["withdrawn"], "from": "bob" }),
+        json!({ "kind": "list_files", "offer": offer, "only": ["*.txt"], "from": 0 }),
+        json!({ "kind": "get_selected", "offer": offer_id(ann, "map.bin")?, "to": inbox, "only": ["*.bin"], "replace": false }),
+        json!({ "kind": "send_filtered", "paths": [inbox], "exclude": ["*.log"], "gitignore": true }),
+        json!({ "kind": "send_captioned", "paths": [inbox], "preview": { "caption": "a caption", "thumbnails": [] } }),
+        json!({ "kind": "limit_rates", "upload": 0, "download": 0 }),
+        json!({ "kind": "relay_files", "enabled": true }),
+        json!({ "kind": "accept_offers", "from": "bob", "to": inbox, "max_bytes": 1000 }),
+        json!({ "kind": "transfer_settings" }),
+        json!({ "kind": "stop_accepting", "from": "bob" }),
+        json!({ "kind": "mirror", "disk_bytes": 0 }),
         json!({ "kind": "no_such_request" }),
     ];
     for request in later {
-        try_request(env, ann, request)?;
+        env.try_request(ann, request)?;
     }
-    ask(ann, json!({ "kind": "retract", "message": message }))?;
-    ask(bob, json!({ "kind": "withdraw", "offer": offer })).map(drop)
+    env.request(ann, json!({ "kind": "retract", "message": message }))?;
+    env.request(bob, json!({ "kind": "withdraw", "offer": offer })).map(drop)
 }

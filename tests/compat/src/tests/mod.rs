@@ -1,5 +1,8 @@
 //! Checks the working tree for compatibility with every release in `tests/releases`.
 
+mod catalog;
+mod sharing;
+
 use crate::fixture::device_output::{self, differences};
 use crate::fixture::relocate::rewrite_stored_paths;
 use crate::fixture::write::{HOMES, LARGE_FILE, Pool};
@@ -18,10 +21,12 @@ fn repository_root() -> PathBuf {
 
 fn release_folders() -> Result<Vec<PathBuf>> {
     let mut folders = Vec::new();
-    for entry in fs::read_dir(repository_root().join("tests/releases"))? {
+    let releases =
+        std::env::var_os("ROCKPOOL_RELEASES").map_or(repository_root().join("tests/releases"), PathBuf::from);
+    for entry in fs::read_dir(&releases)? {
         folders.extend(Some(entry?.path()).filter(|path| path.is_dir()));
     }
-    ensure!(!folders.is_empty(), "tests/releases holds no release");
+    ensure!(!folders.is_empty(), "{} holds no release", releases.display());
     folders.sort();
     Ok(folders)
 }
@@ -33,6 +38,13 @@ fn for_each_release(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
         check(release).err().map(|error| format!("release {name}: {error:#}"))
     };
     ensure_no_problems(release_folders()?.iter().filter_map(failure).collect())
+}
+
+/// Runs the check for every release that has the named archive.
+fn for_each_release_with(archive: &str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
+    let has_archive = |release: &Path| release.join(format!("{archive}.tar.gz")).exists();
+    ensure!(release_folders()?.iter().any(|release| has_archive(release)), "no release has {archive}.tar.gz");
+    for_each_release(|release| if has_archive(release) { check(release) } else { Ok(()) })
 }
 
 fn ensure_no_problems(problems: Vec<String>) -> Result<()> {
@@ -53,7 +65,8 @@ fn recorded_device_output(release: &Path, about_files: bool) -> Result<Vec<Value
 fn ensure_same_output(expected: &[Value], actual: &[Value]) -> Result<()> {
     ensure!(!expected.is_empty() && expected.len() == actual.len(), "answers are missing");
     let compare = |(expected, actual): (&Value, &Value)| {
-        let question = ["home", "command", "login", "sql"].map(|key| expected.get(key).map(Value::to_string));
+        let question =
+            ["home", "command", "request", "login", "sql"].map(|key| expected.get(key).map(Value::to_string));
         differences(&format!("{} $", question.into_iter().flatten().collect::<String>()), expected, actual)
     };
     ensure_no_problems(expected.iter().zip(actual).flat_map(compare).collect())
@@ -82,11 +95,7 @@ fn old_data_folders_open_without_data_loss() -> Result<()> {
 
 #[test]
 fn old_backups_restore_without_data_loss() -> Result<()> {
-    ensure!(release_folders()?.iter().any(|release| release.join("backup.tar.gz").exists()), "no release has a backup");
-    for_each_release(|release| {
-        if !release.join("backup.tar.gz").exists() {
-            return Ok(());
-        }
+    for_each_release_with("backup", |release| {
         let folder = unpack(release, &["backup", "devices"])?;
         let (backup, data) = (folder.path().join("backup"), folder.path().join("node"));
         run_node_checked(&["backup", "verify", path_as_utf8(&backup)?])?;
@@ -124,11 +133,7 @@ fn old_device_homes_keep_identity_and_history_and_can_still_chat() -> Result<()>
 fn old_offers_are_served_and_old_downloads_finish() -> Result<()> {
     for_each_release(|release| {
         let folder = unpack(release, &["node", "devices"])?;
-        let pools =
-            recorded_device_output(release, false)?.into_iter().find(|entry| entry["command"] == json!(["pool", "ls"]));
-        let pools = pools.context("no recorded list of pools")?;
-        let pool_id = string_field(find_by_name(&pools["answer"], POOL)?, "pool_id")?;
-        HOMES.iter().try_for_each(|home| rewrite_stored_paths(folder.path(), home, &pool_id))?;
+        HOMES.iter().try_for_each(|home| rewrite_stored_paths(folder.path(), home))?;
         let env = TestEnv::start(folder.path())?;
         let expected = recorded_device_output(release, true)?;
         ensure_same_output(&expected, &device_output::replay_commands(&env, &expected)?)?;
@@ -173,7 +178,9 @@ fn public_interface_includes_that_of_every_release() -> Result<()> {
     let conflicts = fs::read_to_string(repository_root().join("tests/releases/conflicts.txt"))?;
     for_each_release(|release| {
         let prefix = format!("{} ", release.file_name().unwrap_or_default().display());
-        let excused: Vec<&str> = conflicts.lines().filter_map(|line| line.strip_prefix(&prefix)).collect();
+        let mut excused: Vec<&str> = conflicts.lines().filter_map(|line| line.strip_prefix(&prefix)).collect();
+        // Rust items are in no snapshot: docs/internals/api-check.md.
+        excused.retain(|item| !item.starts_with("rust: "));
         let mut missing = today.missing(&Surface::read(&release.join("surface"))?);
         let stale = excused.iter().find(|item| !missing.iter().any(|missing| missing == *item));
         ensure!(stale.is_none(), "conflicts.txt lists {stale:?}, which is not missing");
