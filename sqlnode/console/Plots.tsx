@@ -8,7 +8,7 @@ import { type Format, short, shown } from "./figures";
 import { Choice, Loaded, Panel } from "./parts";
 
 /**
- * `lines` gives names to those of sqlnode/src/console/history.rs. Without a `format` they count things.
+ * `lines` gives names to those of sqlnode/server/admin/src/console/history.rs. Without a `format` they count things.
  * `idle` replaces a plot in which every value is zero or unknown.
  */
 export type Chart = { title: string; lines: Record<string, string>; format?: Format; idle: string };

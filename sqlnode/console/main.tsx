@@ -1,4 +1,4 @@
-// The operator's console. What it asks is answered by sqlnode/src/console/api.rs.
+// The operator's console. What it asks is answered by sqlnode/server/admin/src/console/api.rs.
 
 import "../../proto/pages/base.css";
 import "uplot/dist/uPlot.min.css";

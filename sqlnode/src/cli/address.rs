@@ -1,13 +1,13 @@
 //! `rockpool-node address`: prints how to connect to a node, for when its startup banner went to a log.
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::Authority;
+use rockpool_database::address::{is_loopback, split_port};
 
 use super::folder::KnownNodes;
 use super::start::conninfo_quote;
 use super::{data_folder, print_stdout};
-use crate::address::{is_loopback, split_port};
-use crate::error::StartError;
-use crate::identity::Authority;
 
 pub(super) fn command(data: Arg) -> Command {
     let sql = Arg::new("sql").long("sql").action(ArgAction::SetTrue);

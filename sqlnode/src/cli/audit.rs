@@ -4,6 +4,10 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use rockpool_cluster::cluster::{AUDIT_RECORDS_MAX, NodeClient};
+use rockpool_cluster::error::StartError;
+use rockpool_database::audit::Category;
+use rockpool_database::database::time;
 use rockpool_proto::cluster::v1::audit_client::AuditClient;
 use rockpool_proto::cluster::v1::{AuditRecord, ReadAuditReply, ReadAuditRequest};
 use rockpool_session::duration_up_to;
@@ -13,10 +17,6 @@ use tonic::Code;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::audit::Category;
-use crate::cluster::{AUDIT_RECORDS_MAX, NodeClient};
-use crate::database::time;
-use crate::error::StartError;
 
 const AFTER_HELP: &str = "\
 Each line has the time in UTC, the node, the category, the actor and its address, the action, its subject and its outcome. \

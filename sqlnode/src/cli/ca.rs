@@ -4,6 +4,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use rockpool_admin::rotation::{Progress, member_progress};
+use rockpool_cluster::error::StartError;
+use rockpool_database::database::time;
 use rockpool_proto::NodeId;
 use rockpool_proto::cluster::v1::ca_rotation_client::CaRotationClient;
 use rockpool_proto::cluster::v1::{self as wire, CaMember, CaStatusReply};
@@ -14,9 +17,6 @@ use tonic::{Code, Response, Status};
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::database::time;
-use crate::error::StartError;
-use crate::rotation::{Progress, member_progress};
 
 const AFTER_HELP: &str = "\
 Steps:

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use rockpool_cluster::cluster::{NodeClient, root_cause};
+use rockpool_cluster::error::StartError;
 use rockpool_proto::cluster::v1::change_feed_client::ChangeFeedClient;
 use rockpool_proto::cluster::v1::feed_event::Change;
 use rockpool_proto::cluster::v1::{FeedEvent, FeedReply, FeedRow, FollowFeedRequest};
@@ -13,8 +15,6 @@ use tonic::{Code, Status};
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder};
-use crate::cluster::{NodeClient, root_cause};
-use crate::error::StartError;
 
 const AFTER_HELP: &str = "\
 Each line is a JSON object whose `event` is insert, update, delete, table, drop or checkpoint. Give any line's \

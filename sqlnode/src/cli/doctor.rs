@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use rockpool_admin::doctor::{Finding, Level, check_certificates, check_host, check_ice_servers, check_members};
+use rockpool_cluster::config::{Config, Sources, StartConfig};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::is_stateless;
 
 use super::folder::KnownNodes;
 use super::{block_on, print_stdout};
-use crate::config::{Config, Sources, StartConfig};
-use crate::doctor::{Finding, Level, check_certificates, check_host, check_ice_servers, check_members};
-use crate::error::StartError;
-use crate::identity::is_stateless;
 
 pub(super) fn command(data: Arg) -> Command {
     let config = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));

@@ -1,8 +1,7 @@
 //! `rockpool-node example-config`. Its tests also generate `docs/reference/settings.md` from the same table.
 
 use rockpool_cli::{split_default, wrap};
-
-use crate::config::{SETTINGS, Setting};
+use rockpool_cluster::config::{SETTINGS, Setting};
 
 const COMMENT_WIDTH: usize = 98;
 
@@ -74,9 +73,9 @@ mod tests {
     use std::path::Path;
 
     use rockpool_cli::markdown_inline;
+    use rockpool_cluster::config::Config;
 
     use super::*;
-    use crate::config::Config;
 
     const INTRODUCTION: &str = r#"# Node settings
 

@@ -2,12 +2,11 @@
 
 use std::path::Path;
 
+use rockpool_cluster::cluster::{Addresses, NodeClient, not_a_member_message, read_members};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::{Keyring, NodeTls, check_not_writable_by_others, read_identity};
+use rockpool_database::address::host_of;
 use rockpool_proto::NodeId;
-
-use crate::address::host_of;
-use crate::cluster::{Addresses, NodeClient, not_a_member_message, read_members};
-use crate::error::StartError;
-use crate::identity::{Keyring, NodeTls, check_not_writable_by_others, read_identity};
 
 /// Addresses and TLS credentials for calling a data folder's node and the other members that it last knew.
 pub(super) struct KnownNodes {

@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use rockpool_cluster::config::{Config, TokenSource};
+use rockpool_cluster::error::{ConfigError, StartError};
+use rockpool_cluster::identity::{JoinToken, read_identity};
 use tokio::time::{Instant, sleep};
 
 use super::folder::KnownNodes;
-use crate::config::{Config, TokenSource};
-use crate::error::{ConfigError, StartError};
-use crate::identity::{JoinToken, read_identity};
 
 /// How long to wait for a member that is started at the same time.
 const MEMBER_WAIT_TIMEOUT: Duration = Duration::from_secs(120);

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
 use rockpool_cli::{Manual, Shell};
+use rockpool_cluster::error::StartError;
 
 use super::print_stdout;
-use crate::error::StartError;
 
 const COMPLETIONS_EXAMPLES: &str = "\
 Examples:

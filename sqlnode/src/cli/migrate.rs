@@ -5,11 +5,11 @@ use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use rockpool_cluster::config::{SETTINGS, Sources, StartConfig};
+use rockpool_cluster::error::StartError;
 
 use super::start::shell_quote;
 use super::{block_on, print_stdout};
-use crate::config::{SETTINGS, Sources, StartConfig};
-use crate::error::StartError;
 use crate::node::StoppedNode;
 
 const MIGRATE_AFTER_HELP: &str = "\

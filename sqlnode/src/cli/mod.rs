@@ -34,9 +34,8 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-
-use crate::config::{SETTINGS, data_folder_in};
-use crate::error::StartError;
+use rockpool_cluster::config::{SETTINGS, data_folder_in};
+use rockpool_cluster::error::StartError;
 
 const ABOUT: &str =
     "Run one node of a Rockpool cluster: a replicated SQL database through which devices find each other";

@@ -4,14 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
+use rockpool_cluster::error::StartError;
+use rockpool_database::address::{is_loopback, split_port};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::address::{is_loopback, split_port};
-use crate::error::StartError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use clap::ArgMatches;
+use rockpool_cluster::error::{ConfigError, Origin, StartError};
 use rockpool_proto::NodeId;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder};
-use crate::error::{ConfigError, Origin, StartError};
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let text = matches.get_one::<String>("node").cloned().unwrap_or_default();

@@ -3,13 +3,13 @@
 use std::io::Write;
 
 use clap::ArgMatches;
+use rockpool_cluster::cluster::NodeClient;
+use rockpool_cluster::error::StartError;
 use rockpool_proto::NodeId;
 use rockpool_runtime::ScrubReport;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::cluster::NodeClient;
-use crate::error::StartError;
 
 pub(super) const AFTER_HELP: &str = "\
 Each node in turn reads all its data, verifies the checksums and compares it with the other replicas. Data that is damaged or \

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use rockpool_cluster::config::{Config, SETTINGS, Sources, StartConfig, log_filter};
+use rockpool_cluster::error::StartError;
+use rockpool_database::address::{host_of, is_loopback};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::join_folder::JoinFolders;
 use super::{block_on, print_stdout};
-use crate::address::{host_of, is_loopback};
-use crate::config::{Config, SETTINGS, Sources, StartConfig, log_filter};
-use crate::error::StartError;
 use crate::node::Node;
 
 const TOKEN_WARNING: &str = "other users of this machine can read the value of --token in the process list; use \

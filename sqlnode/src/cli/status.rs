@@ -3,12 +3,12 @@
 use std::fmt::Write;
 
 use clap::ArgMatches;
+use rockpool_cluster::cluster::{NodeStatus, StatusReport};
+use rockpool_cluster::error::StartError;
 use serde_json::{Value, json};
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::cluster::{NodeStatus, StatusReport};
-use crate::error::StartError;
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let nodes = KnownNodes::read(&data_folder(matches))?;
@@ -146,12 +146,12 @@ fn format_bytes(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rockpool_cluster::cluster::{Addresses, NodeReport, ReplicaReport, ReplicaRole};
+    use rockpool_cluster::identity::ClusterId;
     use rockpool_proto::{ClusterVersion, NodeId};
+    use rockpool_runtime::VersionRange;
 
     use super::*;
-    use crate::cluster::{Addresses, NodeReport, ReplicaReport, ReplicaRole};
-    use crate::identity::ClusterId;
-    use rockpool_runtime::VersionRange;
 
     fn node(id: u64, replica: Option<(ReplicaRole, u64, u64)>) -> NodeStatus {
         let addresses =

@@ -3,12 +3,12 @@
 use std::io::Write;
 
 use clap::ArgMatches;
+use rockpool_cluster::cluster::TOKEN_TTL_MAX;
+use rockpool_cluster::error::{ConfigError, Origin, StartError};
 use rockpool_session::duration_up_to;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::cluster::TOKEN_TTL_MAX;
-use crate::error::{ConfigError, Origin, StartError};
 
 /// Prints only the token on stdout, so that it can be captured. Instructions go to stderr.
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {

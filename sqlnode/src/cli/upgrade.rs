@@ -3,11 +3,11 @@
 use std::io::Write;
 
 use clap::ArgMatches;
+use rockpool_cluster::cluster::Upgrade;
+use rockpool_cluster::error::StartError;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder};
-use crate::cluster::Upgrade;
-use crate::error::StartError;
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let check = matches.get_flag("check");

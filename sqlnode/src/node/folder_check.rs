@@ -2,15 +2,14 @@
 
 use std::path::Path;
 
-use rockpool_runtime::{Engine, EngineError};
-use x509_parser::certificate::X509Certificate;
-
-use crate::compat;
-use crate::error::StartError;
-use crate::identity::{
+use rockpool_cluster::compat;
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::{
     DataFolder, IdentityRecord, Keyring, NodeTls, check_store_exists, damage_error, is_stateless, read_identity,
     read_pgpass,
 };
+use rockpool_runtime::{Engine, EngineError};
+use x509_parser::certificate::X509Certificate;
 
 /// Refuses a folder that is damaged or of a later release. Its only changes are to write a lost `CURRENT` file again, and
 /// to release the reserve on a full disk.

@@ -1,19 +1,19 @@
 //! Establishes a node's identity at startup: loads it from the data folder, creates it for a new cluster, or receives
 //! it by joining one.
 
+use rockpool_cluster::cluster::{Addresses, join_with_keyring};
+use rockpool_cluster::config::{Config, TokenSource};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::{
+    Authority, ClusterId, DataFolder, Identity, IdentityRecord, JoinToken, Keyring, NodeKey, NodeTls, RootPassword,
+    StoreState, generate_password, write_pgpass,
+};
+use rockpool_database::address::host_of;
+use rockpool_database::database::{Environment, SystemEnvironment};
 use rockpool_proto::NodeId;
 use zeroize::Zeroizing;
 
 use super::folder_check::read_root_password;
-use crate::address::host_of;
-use crate::cluster::{Addresses, join_with_keyring};
-use crate::config::{Config, TokenSource};
-use crate::database::{Environment, SystemEnvironment};
-use crate::error::StartError;
-use crate::identity::{
-    Authority, ClusterId, DataFolder, Identity, IdentityRecord, JoinToken, Keyring, NodeKey, NodeTls, RootPassword,
-    StoreState, generate_password, write_pgpass,
-};
 
 /// The id of a cluster's first node.
 pub(super) const FIRST_NODE: NodeId = NodeId(1);

@@ -8,7 +8,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
+use rockpool_admin::rotation::wait_until_locked_out;
 use rockpool_base::{Now, Time};
+use rockpool_cluster::cluster::{MemberList, MemberTable, REMOVED_BUT_VOTING, not_a_member_message, prepare_database};
+use rockpool_cluster::compat::{self, Rollout};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::listen::with_instrumentation;
+use rockpool_database::database::{DbError, RefusalKind};
+use rockpool_database::roles;
 use rockpool_directory::reconciler::{Change, Input, Membership, Output, Reconciler, Replica};
 use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::meta::background_migrations;
@@ -21,13 +28,6 @@ use tokio::time::{Instant, sleep_until};
 use super::folder_check::{engine_failure, root_cause};
 use super::root_password::RootPasswordSync;
 use super::{NodeContext, NodeState, identify};
-use crate::cluster::{MemberList, MemberTable, REMOVED_BUT_VOTING, not_a_member_message, prepare_database};
-use crate::compat::{self, Rollout};
-use crate::database::{DbError, RefusalKind};
-use crate::error::StartError;
-use crate::listen::with_instrumentation;
-use crate::roles;
-use crate::rotation::wait_until_locked_out;
 
 /// Timeout for announcing this node's addresses to another member.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);

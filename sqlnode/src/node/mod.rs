@@ -26,12 +26,38 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use folder_check::engine_error;
+use identify::NodeIdentity;
+pub(crate) use migration::StoppedNode;
 use parking_lot::Mutex;
+use probe::NodeProbe;
+use rockpool_admin::administration::AdministrationService;
+use rockpool_admin::console::{Console, DataSources, StatisticsService, UserAccess};
+use rockpool_admin::feed::FeedService;
+use rockpool_admin::rotation::{NodeCredentials, RotationService, follow_rotations, link_tls_options};
+use rockpool_backup::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups, run_schedule};
+use rockpool_cluster::admission::DescriptorBudget;
+use rockpool_cluster::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
+use rockpool_cluster::config::{Config, WebUrl};
+use rockpool_cluster::error::{ConfigError, StartError};
+use rockpool_cluster::identity::{
+    DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState,
+};
+use rockpool_cluster::listen::stun::serve_stun;
+use rockpool_cluster::listen::web::WebListener;
+use rockpool_cluster::listen::{GrpcServer, LateRoutes, bind, http_acceptor, serve_http};
+use rockpool_database::address::is_loopback;
+use rockpool_database::database::{Database, ExternalStore, SystemEnvironment};
+use rockpool_database::locks::LockTimes;
+use rockpool_database::memory::default_sql_memory;
+use rockpool_database::metrics::Metrics;
+use rockpool_database::traces::Tracer;
 use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::ice::{CREDENTIAL_TTL, IceServers};
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::services::PasswordlessSettings;
 use rockpool_metadata::web_push::PushSettings;
+use rockpool_pgwire::pg::{PgOptions, PgSecrets, PgServer};
 use rockpool_runtime::{Engine, EngineOptions, GroupStatus};
 use rockpool_sql::Caches;
 use tokio::net::{TcpListener, UdpSocket};
@@ -39,32 +65,6 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
-
-use crate::address::is_loopback;
-use crate::administration::AdministrationService;
-use crate::admission::DescriptorBudget;
-use crate::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups, run_schedule};
-use crate::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
-use crate::config::{Config, WebUrl};
-use crate::console::{Console, DataSources, StatisticsService, UserAccess};
-use crate::database::{Database, ExternalStore, SystemEnvironment};
-use crate::error::{ConfigError, StartError};
-use crate::feed::FeedService;
-use crate::identity::{DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState};
-use crate::listen::stun::serve_stun;
-use crate::listen::web::WebListener;
-use crate::listen::{GrpcServer, LateRoutes, bind, http_acceptor, serve_http};
-use crate::locks::LockTimes;
-use crate::memory::default_sql_memory;
-use crate::metrics::Metrics;
-use crate::pg::{PgOptions, PgSecrets, PgServer};
-use crate::rotation::{NodeCredentials, RotationService, follow_rotations, link_tls_options};
-use crate::traces::Tracer;
-
-use folder_check::engine_error;
-use identify::NodeIdentity;
-pub(crate) use migration::StoppedNode;
-use probe::NodeProbe;
 
 #[doc(hidden)]
 pub use crate::aliases::node::*;
@@ -249,7 +249,7 @@ impl Node {
         let probe = Arc::new(NodeProbe::new(&context, &folder, Arc::clone(&pg), Arc::clone(&served)));
 
         let membership = MembershipService::new(
-            Arc::clone(&probe) as Arc<dyn crate::cluster::LocalNode>,
+            Arc::clone(&probe) as Arc<dyn rockpool_cluster::cluster::LocalNode>,
             members.clone(),
             Arc::clone(&authority),
             Arc::clone(&context.root_password),

@@ -4,20 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use rockpool_backup::backup::BackupHistory;
+use rockpool_cluster::cluster::{
+    Addresses, ExternalStoreReport, LocalNode, MemberList, MemberTable, NodeReport, ReplicaReport, ReplicaRole,
+};
+use rockpool_cluster::identity::{DataFolder, Identity};
+use rockpool_cluster::listen::{Probe, ReadyState};
+use rockpool_database::database::Database;
+use rockpool_database::metrics::{Metrics, ReplicaGauges};
+use rockpool_pgwire::pg::PgServer;
 use rockpool_runtime::{ClusterVersion, Engine, GroupStatus, NodeId, Role, ScrubReport, VersionRange};
 use tokio::sync::watch;
 
 use super::maintenance::{apply_member_list, is_in_group, record_announced_address};
 use super::{NodeContext, NodeState, stateless};
-use crate::backup::BackupHistory;
-use crate::cluster::{
-    Addresses, ExternalStoreReport, LocalNode, MemberList, MemberTable, NodeReport, ReplicaReport, ReplicaRole,
-};
-use crate::database::Database;
-use crate::identity::{DataFolder, Identity};
-use crate::listen::{Probe, ReadyState};
-use crate::metrics::{Metrics, ReplicaGauges};
-use crate::pg::PgServer;
 
 /// A node counts as ready only if it can begin a transaction within this time.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -176,7 +176,7 @@ impl LocalNode for NodeProbe {
             external_store: self
                 .database
                 .external()
-                .map(|store| ExternalStoreReport { url: store.url().to_string(), problem: store.problem() }),
+                .map(|store| ExternalStoreReport::new(store.url().to_string(), store.problem())),
         };
         if let Some(engine) = &self.engine {
             let (status, space) = (engine.status(), engine.disk_space());

@@ -2,13 +2,13 @@
 //! ran it knows the new password, and the others fetch it from their peers. The database stores only a verifier,
 //! against which each node checks what it receives.
 
+use rockpool_cluster::cluster::Addresses;
+use rockpool_cluster::error::StartError;
+use rockpool_database::roles::{self, Verifier};
 use rockpool_runtime::NodeId;
 use zeroize::Zeroizing;
 
 use super::NodeContext;
-use crate::cluster::Addresses;
-use crate::error::StartError;
-use crate::roles::{self, Verifier};
 
 /// The number of consecutive password checks that query the other nodes after a mismatch. There are several, since the
 /// node with the new password may be slow to answer.

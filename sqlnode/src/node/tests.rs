@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use rockpool_cluster::cluster::{Members, NodeClient};
+use rockpool_cluster::config::Config;
+
 use super::Node;
-use crate::cluster::{Members, NodeClient};
-use crate::config::Config;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 

@@ -6,6 +6,9 @@ mod text;
 use std::io::{IsTerminal, Write};
 
 use clap::ArgMatches;
+use rockpool_admin::administration::json;
+use rockpool_cluster::error::{ConfigError, Origin, StartError};
+use rockpool_database::database::{Environment, SystemEnvironment};
 use rockpool_proto::cluster::v1::administration_client::AdministrationClient;
 use rockpool_proto::cluster::v1::{self as wire, subject_change_request::Change};
 use serde_json::Value;
@@ -14,9 +17,6 @@ use tonic::{Code, Response, Status};
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
-use crate::administration::json;
-use crate::database::{Environment, SystemEnvironment};
-use crate::error::{ConfigError, Origin, StartError};
 pub(super) use arguments::{Kind, commands};
 
 pub(super) fn run(kind: Kind, matches: &ArgMatches) -> Result<(), StartError> {

@@ -6,12 +6,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use rockpool_backup::backup::{Destination, Identities, Recipients};
+use rockpool_cluster::error::StartError;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::report::format_mebibytes;
-use crate::backup::{Destination, Identities, Recipients};
 use crate::cli::block_on;
-use crate::error::StartError;
 
 /// Interval between progress lines.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);

@@ -9,16 +9,18 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-
-use super::folder::KnownNodes;
-use super::{block_on, data_folder, print_stdout};
-use crate::backup::{self, Archive, BackupKeys, BackupTarget, Destination, Inventory, Manifest, Source, Storage};
-use crate::error::StartError;
 use common::{
     destination, destination_arg, identities, identities_arg, progress_printer, recipients, recipients_arg,
     run_until_signal, switch,
 };
 use report::{describe_inventory, describe_local_backup, describe_manifest};
+use rockpool_backup::backup::{
+    self, Archive, BackupKeys, BackupTarget, Destination, Inventory, Manifest, Source, Storage,
+};
+use rockpool_cluster::error::StartError;
+
+use super::folder::KnownNodes;
+use super::{block_on, data_folder, print_stdout};
 pub(super) use restore::run as restore;
 
 /// The exit status for a backup that was written or verified, but lacks data that could not be read.

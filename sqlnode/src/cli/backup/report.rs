@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
+use rockpool_backup::backup::{FullState, Inventory, LocalBackup, Manifest, format_time, unix_us};
+use rockpool_database::database::{Environment, SystemEnvironment};
 use rockpool_runtime::Timestamp;
-
-use crate::backup::{FullState, Inventory, LocalBackup, Manifest, format_time, unix_us};
-use crate::database::{Environment, SystemEnvironment};
 
 /// The most damaged places that are listed. Lost tables are always listed in full.
 const DAMAGE_LINES_MAX: usize = 10;

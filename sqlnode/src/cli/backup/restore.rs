@@ -4,16 +4,16 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::{Arg, ArgMatches, Command};
+use rockpool_backup::backup::{self, RestorePoint, RestoreTime, Storage, format_time};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::Keyring;
 
 use super::common::{
     destination, destination_arg, identities, identities_arg, progress_printer, run_until_signal, switch,
 };
 use super::report::describe_manifest;
-use crate::backup::{self, RestorePoint, RestoreTime, Storage, format_time};
 use crate::cli::start::shell_quote;
 use crate::cli::{data_folder, print_stdout};
-use crate::error::StartError;
-use crate::identity::Keyring;
 
 const AFTER_HELP: &str = "\
 Examples:

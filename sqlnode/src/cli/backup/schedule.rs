@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use clap::{Arg, ArgGroup, ArgMatches, Command};
 use futures::future::join_all;
+use rockpool_backup::backup::{Schedule, backups_client, format_time, usage_error};
+use rockpool_cluster::cluster::NodeClient;
+use rockpool_cluster::error::StartError;
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_runtime::Timestamp;
 use rockpool_session::duration_up_to;
@@ -12,11 +15,8 @@ use tonic::{Code, Status};
 
 use super::common::{recipients, recipients_arg, switch};
 use super::report::{format_age, format_moment};
-use crate::backup::{Schedule, backups_client, format_time, usage_error};
 use crate::cli::folder::KnownNodes;
 use crate::cli::{block_on, data_folder, print_stdout};
-use crate::cluster::NodeClient;
-use crate::error::StartError;
 
 const AFTER_HELP: &str = "\
 Examples:

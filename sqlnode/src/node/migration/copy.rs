@@ -1,9 +1,9 @@
 //! Copies a table between two stores in bounded transactions, and reads the copy back to compare it.
 
+use rockpool_database::database::{Database, DbError, Row, Tx};
 use rockpool_sql::Value;
 
 use super::tables::Table;
-use crate::database::{Database, DbError, Row, Tx};
 
 /// The rows that one query reads.
 const PAGE_ROWS: usize = 200;

@@ -12,6 +12,18 @@ mod tables;
 
 use std::sync::Arc;
 
+use rockpool_backup::backup::{reset_external_tables, restart_backup_history};
+use rockpool_cluster::cluster::{
+    Addresses, Members, create_system_tables, read_ca_state, read_members, write_ca_state,
+};
+use rockpool_cluster::compat;
+use rockpool_cluster::config::Config;
+use rockpool_cluster::error::{ConfigError, StartError};
+use rockpool_cluster::identity::{
+    DataFolder, Identity, IdentityRecord, Keyring, StoreState, is_stateless, read_identity,
+};
+use rockpool_database::database::{Database, DbError, ExternalStore, SystemEnvironment, Tx, count, time};
+use rockpool_database::roles;
 use rockpool_metadata::database::Backend;
 use rockpool_metadata::meta::schema;
 use rockpool_proto::NodeId;
@@ -21,13 +33,6 @@ use rockpool_sql::{Caches, DatabaseInfo};
 use super::folder_check::{check_folder, engine_error};
 use super::stateless::record::{self, Phase};
 use super::stateless::{connect_error, explain};
-use crate::backup::{reset_external_tables, restart_backup_history};
-use crate::cluster::{Addresses, Members, create_system_tables, read_ca_state, read_members, write_ca_state};
-use crate::config::Config;
-use crate::database::{Database, DbError, ExternalStore, SystemEnvironment, Tx, count, time};
-use crate::error::{ConfigError, StartError};
-use crate::identity::{DataFolder, Identity, IdentityRecord, Keyring, StoreState, is_stateless, read_identity};
-use crate::{compat, roles};
 
 /// Receives the name and the number of rows of each table that has been copied.
 pub(crate) type TableProgress<'a> = &'a dyn Fn(&str, u64);

@@ -4,7 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::database::{DbError, Refusal, RefusalKind, Tx};
+use rockpool_database::database::{DbError, Refusal, RefusalKind, Tx};
+
 use crate::node::stateless::record::OWN_TABLES;
 
 const COLUMNS_QUERY: &str = "SELECT table_schema::text || '.' || table_name::text, column_name::text, udt_name::text \

@@ -4,23 +4,23 @@
 use std::path::Path;
 use std::time::Duration;
 
+use rockpool_cluster::cluster::{
+    Addresses, Members, describe_anonymously, join_with_keyring, prepare_database, read_ca_state, write_ca_state,
+};
+use rockpool_cluster::config::{Config, TokenSource};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::{DataFolder, Identity, Keyring, NodeKey, StoreState};
+use rockpool_database::address::host_of;
+use rockpool_database::database::{ConnectError, Database, DbError, ExternalStore};
+use rockpool_database::roles;
 use rockpool_metadata::meta::schema;
 use rockpool_runtime::VersionRange;
 use tokio::time::timeout;
 
 use super::record::{self, Phase};
 use super::{connect_error, explain};
-use crate::address::host_of;
-use crate::cluster::{
-    Addresses, Members, describe_anonymously, join_with_keyring, prepare_database, read_ca_state, write_ca_state,
-};
-use crate::config::{Config, TokenSource};
-use crate::database::{ConnectError, Database, DbError, ExternalStore};
-use crate::error::StartError;
-use crate::identity::{DataFolder, Identity, Keyring, NodeKey, StoreState};
 use crate::node::folder_check::read_root_password;
 use crate::node::identify::{FIRST_NODE, NodeIdentity, create_identity, load_identity, persist_identity, read_token};
-use crate::roles;
 
 /// How long the member that has this node's address may take to show that it is running.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,22 +6,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use rockpool_admin::rotation::locked_out_error;
+use rockpool_cluster::cluster::{not_a_member_message, prepare_database, read_ca_state};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::listen::ReadyState;
+use rockpool_database::database::{Database, DbError, ExternalStore, Tx};
+use rockpool_database::roles;
 use rockpool_runtime::ClusterVersion;
 use tokio::time::{sleep, timeout};
 
 use super::explain;
 use super::record::{self, Phase, StoreRecord};
-use crate::cluster::{not_a_member_message, prepare_database, read_ca_state};
-use crate::database::{Database, DbError, ExternalStore, Tx};
-use crate::error::StartError;
-use crate::listen::ReadyState;
 use crate::node::maintenance::{
     announce_to_others, maintain_tables, open_services, refresh_members, retry_until_majority,
 };
 use crate::node::root_password::RootPasswordSync;
 use crate::node::{NodeContext, NodeState};
-use crate::roles;
-use crate::rotation::locked_out_error;
 
 /// How often the members and the record are read. It bounds how long a removed node keeps serving.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

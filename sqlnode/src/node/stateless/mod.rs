@@ -10,10 +10,9 @@ mod identify;
 mod maintenance;
 pub(super) mod record;
 
+use rockpool_cluster::error::{ConfigError, StartError};
+use rockpool_database::database::{ConnectError, DbError, RefusalKind};
 use rockpool_sql::SqlState;
-
-use crate::database::{ConnectError, DbError, RefusalKind};
-use crate::error::{ConfigError, StartError};
 
 pub(super) use identify::establish_identity;
 pub(super) use maintenance::{check_readiness, raise_version, run};

@@ -8,13 +8,12 @@
 //!
 //! Nodes serve only from an active database, so a migration never leaves two copies in use.
 
+use rockpool_cluster::identity::ClusterId;
+use rockpool_database::database::{DbError, ExternalStore, Refusal, RefusalKind, Tx, count};
 use rockpool_metadata::database::Backend;
 use rockpool_metadata::meta::schema;
 use rockpool_runtime::{ClusterVersion, VersionRange};
 use rockpool_sql::Value;
-
-use crate::database::{DbError, ExternalStore, Refusal, RefusalKind, Tx, count};
-use crate::identity::ClusterId;
 
 /// The version of the row, and of the way in which nodes use the database.
 const FORMAT: u64 = 1;

@@ -60,7 +60,7 @@ async fn console_figures_match_metrics_and_survive_restart_without_quorum() {
         text.lines().filter(|line| !line.starts_with('#')).flat_map(metric_names_in).collect();
     // Only nodes that serve browsers over TLS export the certificate expiry metric.
     served.insert("rockpool_web_certificate_expiry_timestamp_seconds");
-    for path in ["console", "src/console/history.rs", "../docs/grafana.json", "../docs/alerts.yml"] {
+    for path in ["console", "server/admin/src/console/history.rs", "../docs/grafana.json", "../docs/alerts.yml"] {
         let text = read_source_text(path);
         assert!(metric_names_in(&text).len() > 10, "{path}");
         assert_eq!(

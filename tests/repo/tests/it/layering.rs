@@ -1,4 +1,4 @@
-//! Extracts the imports between a crate's top-level modules, and checks them against the layering in ARCHITECTURE.md.
+//! Extracts the imports between a crate's top-level modules, and checks them against the layering in architecture.toml.
 //!
 //! No parser is needed: an import is a path that starts with `crate::`, or with enough `super::` to reach the crate
 //! root. A name re-exported by the root counts as its defining module. Test code and `aliases.rs` are ignored.
@@ -28,7 +28,7 @@ pub(crate) fn read_crate_sources(folder: &Path) -> Result<Sources> {
 }
 
 /// Returns a file's module path, which is empty for the crate root.
-pub(crate) fn module_path(file: &str) -> Vec<&str> {
+fn module_path(file: &str) -> Vec<&str> {
     let mut path: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
     if matches!(path.as_slice(), ["lib" | "main"] | [.., "mod"]) {
         path.pop();
@@ -156,7 +156,7 @@ pub(crate) struct Layering<'a> {
 }
 
 impl<'a> Layering<'a> {
-    /// Parses two table cells: the layering, and the exceptions in backticks with their reasons.
+    /// Parses the layering, and the exceptions in backticks with their reasons.
     pub(crate) fn parse(order: &'a str, exceptions: &'a str) -> Layering<'a> {
         let layers = order.split('<').map(|layer| layer.split(',').map(str::trim).collect()).collect();
         let quoted = exceptions.split('`').skip(1).step_by(2);
@@ -172,7 +172,7 @@ impl<'a> Layering<'a> {
         let mut violations = Vec::new();
         let listed: BTreeSet<String> = self.layers.iter().flatten().map(|module| module.to_string()).collect();
         for module in listed.symmetric_difference(&found.modules) {
-            violations.push(format!("{module} is in the table or in the code, but not in both"));
+            violations.push(format!("{module} is in the layers or in the code, but not in both"));
         }
         for (file, module) in &found.by {
             let allowed = self.layer_index_of(module) < self.layer_index_of(module_path(file)[0]);

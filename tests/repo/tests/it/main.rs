@@ -4,7 +4,6 @@ mod architecture;
 mod documents;
 mod ec2;
 mod features;
-mod import_cycles;
 mod layering;
 mod portability;
 mod setup;

@@ -6,10 +6,15 @@ use std::path::Path;
 use crate::layering::{read_crate_sources, tokenize_rust};
 
 /// The crates of `rockpool` that do I/O.
-const SOURCE_FOLDERS: [&str; 5] = ["peer/src", "peer/link/src", "peer/device/src", "proto/support/text/src", "proto/support/os/src"];
+const SOURCE_FOLDERS: [&str; 5] =
+    ["peer/src", "peer/link/src", "peer/device/src", "proto/support/text/src", "proto/support/os/src"];
 /// The implementations in `rockpool-os`, the file that selects one, and their tests.
-const SYSTEM_SPECIFIC: [&str; 4] =
-    ["proto/support/os/src/unix/", "proto/support/os/src/windows/", "proto/support/os/src/lib.rs", "proto/support/os/src/tests.rs"];
+const SYSTEM_SPECIFIC: [&str; 4] = [
+    "proto/support/os/src/unix/",
+    "proto/support/os/src/windows/",
+    "proto/support/os/src/lib.rs",
+    "proto/support/os/src/tests.rs",
+];
 
 /// Returns the imports, conditions and paths in a source file that tie it to one system. Its test module is exempt.
 fn system_specific_uses(text: &str) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! A simulated SQL connection: the production session and store, with a driver that mirrors `sqlnode/src/pg`.
+//! A simulated SQL connection: the production session and store, with a driver that mirrors `sqlnode/server/pgwire/src/pg`.
 //!
 //! Statements run synchronously on the simulator's thread. For anything that needs the engine or takes time, the
 //! connection returns a [`WaitingFor`], and is resumed with a [`Wakeup`].

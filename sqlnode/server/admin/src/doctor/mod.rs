@@ -1,0 +1,15 @@
+//! Checks a node's host and network for the usual causes of trouble. Each module measures, then judges in a pure
+//! function.
+
+mod certificates;
+mod finding;
+mod host;
+mod ice;
+mod members;
+mod stun_client;
+
+pub use certificates::check_certificates;
+pub use finding::{Finding, Level};
+pub use host::check_host;
+pub use ice::check_ice_servers;
+pub use members::check_members;

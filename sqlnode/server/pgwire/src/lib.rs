@@ -1,0 +1,5 @@
+//! The server of PostgreSQL's wire protocol.
+//!
+//! This crate is internal to `rockpool-sqlnode`. Only what that crate re-exports is stable.
+
+pub mod pg;
