@@ -44,6 +44,20 @@ impl Sender<'_> {
     }
 }
 
+/// Borrows a peer's [`Sender`]. Unlike a method, a macro leaves the peer's other fields free to be borrowed too.
+macro_rules! sender {
+    ($peer:ident) => {
+        $crate::peer::sender::Sender {
+            now: $peer.now,
+            membership: &$peer.membership,
+            links: &mut $peer.links,
+            reports: &mut $peer.reports,
+            outbox: &mut $peer.outbox,
+        }
+    };
+}
+pub(super) use sender;
+
 #[cfg(test)]
 mod tests {
     use super::*;

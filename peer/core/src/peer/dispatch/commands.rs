@@ -1,0 +1,105 @@
+//! Routes the user's commands.
+
+use crate::api::input::{Command, CommandId, WhisperContent};
+use crate::api::output::{Refusal, Reply};
+use crate::live::EndReason;
+use crate::peer::connections::{ConnectionContext, Connections};
+use crate::peer::conversation::Conversation;
+use crate::peer::sender::sender;
+use crate::peer::{Peer, retention};
+
+impl Peer {
+    pub(in crate::peer) fn handle_command(&mut self, id: CommandId, command: Command) {
+        if let Some(result) = self.execute_command(id, command).transpose() {
+            self.outbox.reply(id, result);
+        }
+    }
+
+    /// Passes a command to the part of the peer that handles it. `None` means that the reply comes later, for example
+    /// once the entry is durable.
+    fn execute_command(&mut self, id: CommandId, command: Command) -> Result<Option<Reply>, Refusal> {
+        let (later, done) = (|()| None, |()| Some(Reply::Done));
+        let (now, queue, downloads) = (self.now.time, &mut self.write_queue, &mut self.transfers.downloads);
+        let conversation = Conversation { membership: &self.membership, log: &self.log };
+        match command {
+            _ if self.membership.has_left() => Err(Refusal::Left),
+            Command::Say(text) => queue.push(Some(id), conversation.text_body(text, None)?).map(later),
+            Command::Whisper { to, what: WhisperContent::Text(text) } => {
+                queue.push(Some(id), conversation.text_body(text, Some(to))?).map(later)
+            }
+            Command::Edit(edit) => queue.push(Some(id), conversation.edit_body(edit)?).map(later),
+            Command::React(reaction) => queue.push(Some(id), conversation.reaction_body(reaction)?).map(later),
+            Command::MarkRead(message) => self.delivery.mark_read(conversation, message, None).map(done),
+            Command::MarkWhispersRead { with, last } => {
+                self.delivery.mark_read(conversation, last, Some(with)).map(done)
+            }
+            Command::Typing(active) => {
+                let ctx = &mut ConnectionContext { local: &self.local, sender: sender!(self) };
+                self.typing.announce(&mut self.connections, ctx, active);
+                Ok(Some(Reply::Done))
+            }
+            Command::Retract(target) => {
+                queue.push(Some(id), conversation.retraction_body(target)?)?;
+                queue.retract_edits(conversation.own_edits(target));
+                self.end_offer(target);
+                Ok(None)
+            }
+            Command::SetModeration(on) => queue.push(Some(id), conversation.moderation_body(on)?).map(later),
+            Command::Ignore(people) => {
+                self.log.set_ignored(people);
+                Ok(Some(Reply::Done))
+            }
+            Command::Keep(age) => {
+                retention::set_device_rule(&mut self.log, age);
+                Ok(Some(Reply::Done))
+            }
+            Command::Board(command) => self.with_whiteboard(|board, ctx| board.handle_command(ctx, id, command)),
+            Command::Kept(command) => self.with_stored_messages(|stored, ctx| stored.handle_command(ctx, id, command)),
+            Command::Live(command) => self.with_broadcasting(|live, ctx| live.handle_command(ctx, id, command)),
+
+            Command::Remove(account) => queue.push(Some(id), self.membership.removal_body(account)?).map(later),
+            Command::Act(action) => {
+                self.membership.authority_mut().require_mut()?.submit(now, Some(id), action).map(later)
+            }
+
+            Command::Offer { manifest, name } => {
+                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, None, None)).map(later)
+            }
+            Command::Whisper { to, what: WhisperContent::Files { manifest, name } } => self
+                .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, Some(to), None))
+                .map(later),
+            Command::OfferWithPreview { manifest, name, to, preview } => self
+                .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, to, Some(preview)))
+                .map(later),
+            Command::Withdraw(offer) => {
+                self.with_transfers(|transfers, ctx| transfers.withdraw(ctx, id, offer)).map(later)
+            }
+            Command::Unseed(root) => {
+                self.with_transfers(|transfers, ctx| transfers.seeding.stop_download(ctx, root));
+                Ok(Some(Reply::Done))
+            }
+            Command::Transfer(command) => {
+                self.with_transfers(|transfers, ctx| transfers.handle_command(ctx, command));
+                Ok(Some(Reply::Done))
+            }
+            Command::Get { offer, journal } => {
+                let download = self.with_transfers(|transfers, ctx| transfers.start_download(ctx, offer, journal))?;
+                Ok(Some(Reply::Download(download)))
+            }
+            Command::Pause(download) => downloads.set_paused(now, download, true).map(done),
+            Command::Resume(download) => downloads.set_paused(now, download, false).map(done),
+            Command::Cancel(download) => downloads.cancel(download).map(done),
+            Command::Prefer { root, first } => {
+                downloads.set_preferred(root, first);
+                Ok(Some(Reply::Done))
+            }
+
+            Command::Leave => {
+                self.with_broadcasting(|broadcasting, ctx| broadcasting.end(ctx, EndReason::Stopped));
+                self.membership.leave();
+                self.with_connections(Connections::leave);
+                Ok(Some(Reply::Done))
+            }
+        }
+    }
+}
