@@ -65,6 +65,13 @@ pub struct Database {
     state: Arc<DatabaseState>,
 }
 
+// The compiler would derive both, but again for each future that holds a `Database`, and through every type of the
+// cached plans and syntax trees. That is most of the time to compile the crates above this one.
+// SAFETY: The constant compiles only if every field is `Send` and `Sync`.
+unsafe impl Send for Database {}
+unsafe impl Sync for Database {}
+const _: fn(Database) -> Box<dyn Send + Sync> = |Database { shared, state }| Box::new((shared, state));
+
 enum Storage {
     Embedded(Engine),
     External(ExternalStore),
