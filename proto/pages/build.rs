@@ -1,7 +1,7 @@
 //! Lists the built web pages for `include_bytes!`.
 //!
-//! The pages normally come from `.build/pages`, where `make web` leaves them. `cargo install` has no step before the
-//! build, so in that case this script builds them, and a failure fails the installation.
+//! The pages normally come from `.build/PROFILE/pages`, where `scripts/web` leaves them. `cargo install` has no step
+//! before the build, so in that case this script builds them, and a failure fails the installation.
 
 use std::error::Error;
 use std::fmt::Write as _;
@@ -19,11 +19,12 @@ fn main() -> Result<(), Box<dyn Error>> {
         println!("cargo::rerun-if-changed=../../peer\ncargo::rerun-if-changed=../../sqlnode/console");
         build_pages(&workspace, &out_dir.join("source"), needed)?
     } else {
-        let built = workspace.join(".build/pages");
+        let folder = format!(".build/{}/pages", env::var("PROFILE")?);
+        let built = workspace.join(&folder);
         // Create the folder, because Cargo treats a missing folder as changed and would rerun this script at every
         // build.
         let _ = fs::create_dir_all(&built);
-        println!("cargo::rerun-if-changed=../../.build/pages");
+        println!("cargo::rerun-if-changed=../../{folder}");
         built
     };
     let mut source = String::new();
@@ -31,7 +32,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let mut files = fs::read_dir(built.join(site)).into_iter().flatten().collect::<Result<Vec<_>, _>>()?;
         files.sort_by_key(fs::DirEntry::file_name);
         if files.is_empty() && needed.contains(&site) {
-            println!("cargo::warning=the {site} for browsers is left out: `make web` builds it (with Node.js)");
+            println!("cargo::warning=the {site} for browsers is left out: `make quick` or `make build` includes it");
         }
         writeln!(source, "static {}_FILES: Files = &[", site.to_uppercase())?;
         for file in files {

@@ -6,8 +6,8 @@ import { brotliCompressSync, brotliDecompressSync, constants, gzipSync } from "n
 import type { Plugin } from "vite";
 
 const COMPRESSED_BYTES_MIN = 4096;
-/** The best quality would take minutes on a larger file, such as unoptimised WebAssembly. */
-const BEST_QUALITY_BYTES_MAX = 12 << 20;
+/** The best compression would take minutes on the quick build's WebAssembly. */
+const QUICK = process.env.ROCKPOOL_PROFILE === "debug";
 const WINDOW_BITS = 23;
 
 function brotli(bytes: Buffer, earlier?: Buffer): Buffer {
@@ -16,7 +16,7 @@ function brotli(bytes: Buffer, earlier?: Buffer): Buffer {
   } catch {
     // The earlier build was interrupted while it wrote this file.
   }
-  const quality = bytes.length <= BEST_QUALITY_BYTES_MAX ? constants.BROTLI_MAX_QUALITY : 1;
+  const quality = QUICK ? 1 : constants.BROTLI_MAX_QUALITY;
   const params = { [constants.BROTLI_PARAM_QUALITY]: quality, [constants.BROTLI_PARAM_LGWIN]: WINDOW_BITS };
   return brotliCompressSync(bytes, { params });
 }
@@ -31,7 +31,7 @@ export function compress(folder: string): Plugin {
       for (const name of existsSync(folder) ? readdirSync(folder) : []) {
         const bytes = readFileSync(join(folder, name));
         if (bytes.length < COMPRESSED_BYTES_MIN || /\.(png|br|gz)$/.test(name)) continue;
-        writeFileSync(join(folder, `${name}.gz`), gzipSync(bytes));
+        writeFileSync(join(folder, `${name}.gz`), gzipSync(bytes, QUICK ? { level: 1 } : {}));
         writeFileSync(join(folder, `${name}.br`), brotli(bytes, earlier.get(`${name}.br`)));
       }
     },

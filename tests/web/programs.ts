@@ -6,7 +6,7 @@ import { join, resolve } from "node:path";
 import { expect } from "@playwright/test";
 
 export const PASSWORD = "low tide at seven";
-const BINARIES = resolve(process.env.ROCKPOOL_BIN_DIR ?? "target/release");
+const BINARIES = resolve(process.env.ROCKPOOL_BIN_DIR ?? "target/debug");
 
 /** A process, and all that it has said. */
 export class Program {

@@ -16,7 +16,7 @@
 //! ```
 //!
 //! Instead of sleeping, [`process::wait_until`] polls a condition up to a deadline and reports what it waited for. The
-//! binaries are found beside the test's own (`target/release`), or in `$ROCKPOOL_BIN_DIR`.
+//! binaries are found beside the test's own (in `target`), or in `$ROCKPOOL_BIN_DIR`.
 
 mod aliases;
 pub mod cluster;

@@ -28,7 +28,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
         None => {
             let own = std::env::current_exe()?;
             let folder = own.parent().context("the test has no folder")?;
-            // Tests run from target/release/deps, the demo from target/release.
+            // Tests run from target/PROFILE/deps, the demo from target/PROFILE.
             if folder.ends_with("deps") {
                 folder.parent().context("deps has no parent")?.to_path_buf()
             } else {
@@ -38,7 +38,7 @@ pub fn binary(name: &str) -> Result<PathBuf> {
     };
     let path = folder.join(name);
     if !path.exists() {
-        bail!("{} is not built. Run: make build", path.display());
+        bail!("{} is not built. Run: make build (for target/debug: make quick)", path.display());
     }
     Ok(path)
 }

@@ -31,6 +31,9 @@ struct Cli {
     /// Start no more seeds once one has failed
     #[arg(long)]
     fail_fast: bool,
+    /// Leave out the report of what the seeds reached
+    #[arg(long)]
+    brief: bool,
     /// Run each seed twice and compare the traces; with N, every Nth of many
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1")]
     twice: Option<NonZeroU64>,
@@ -155,7 +158,11 @@ fn run_many_seeds(cli: &Cli, settings: Settings) -> ExitCode {
         match trouble {
             Some(trouble) => {
                 say!("seed {} FAILED: {trouble}", outcome.seed);
-                say!("  again: cargo run --release -p rockpool-sim -- {} --trace", settings.flags(outcome.seed));
+                say!(
+                    "  again: {} {} --trace",
+                    std::env::args().next().unwrap_or_default(),
+                    settings.flags(outcome.seed)
+                );
                 failed.push(outcome.seed);
             }
             None => passed += 1,
@@ -171,7 +178,9 @@ fn run_many_seeds(cli: &Cli, settings: Settings) -> ExitCode {
         }
     }
     say!("{transactions} transactions in {:.0} s", start.elapsed().as_secs_f64());
-    print_coverage_report(&marks);
+    if !cli.brief {
+        print_coverage_report(&marks);
+    }
     if let Some(mutant) = cli.mutant {
         say!("{mutant:?}: detected by {} of {} seeds", failed.len(), passed + failed.len() as u64);
         return if failed.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS };

@@ -12,7 +12,9 @@ use crate::cluster::{self, client, create_join_token, join_flags, same_port_flag
 
 /// Returns the metric names that occur in a text.
 fn metric_names_in(text: &str) -> BTreeSet<&str> {
-    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    // Rust's imports name crates.
+    let lines = text.lines().filter(|line| !line.starts_with("use "));
+    let words = lines.flat_map(|line| line.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_'));
     words.filter(|word| word.starts_with("rockpool_")).collect()
 }
 

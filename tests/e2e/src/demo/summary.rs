@@ -2,6 +2,13 @@
 
 use std::time::Duration;
 
+/// The build that the figures come from. The demo runs the programs that were built with it.
+const BUILD: &str = if cfg!(debug_assertions) {
+    "quick, mostly unoptimised (full speed: make demo PROFILE=release)"
+} else {
+    "optimised"
+};
+
 /// The demo's check results and measured figures.
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
@@ -23,6 +30,7 @@ impl Summary {
     /// Prints the summary, and returns whether every check passed.
     pub(crate) fn print(&self) -> bool {
         println!("\n── Summary ─────────────────────────────────────────────────────────");
+        println!("  {:<34} {BUILD}", "build");
         for (what, value) in &self.figures {
             println!("  {what:<34} {value}");
         }

@@ -14,7 +14,7 @@ const GROUP_IN_IGMP_TABLE: u32 = u32::from_ne_bytes([239, 255, 74, 71]);
 
 fn lan() -> Result<Option<Network>> {
     if let Some(reason) = Network::unsupported_reason() {
-        eprintln!("skipped, since this machine cannot make networks: {reason}");
+        eprintln!("skipped: this machine cannot make networks: {reason}");
         return Ok(None);
     }
     Network::new(NetworkOptions { link: None, remotes: 2, seed: 0, realtime: false }).map(Some)

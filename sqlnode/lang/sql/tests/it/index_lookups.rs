@@ -11,6 +11,9 @@ use rockpool_sql::{
 };
 use rockpool_stores::MemoryStore;
 
+/// The quick build runs one in so many cases of the two longest tests. `make test-all` runs them all, optimised.
+const SAMPLE: usize = if cfg!(debug_assertions) { 7 } else { 1 };
+
 /// A store that records its read and write sets, as cluster transactions do.
 #[derive(Default)]
 struct RecordingStore {
@@ -396,7 +399,7 @@ fn every_comparison_uses_the_index() {
 #[test]
 fn index_scan_matches_full_scan_for_every_comparison() {
     let mut different = Vec::new();
-    let mut count = 0;
+    let (mut count, mut cases) = (0, 0..);
     let zones = ["UTC", "Europe/Berlin", "America/New_York", "Pacific/Apia"];
     for_each_type_pair(|column, rows, other, values| {
         let zones = if column.contains("time") || column == "date" { &zones[..] } else { &zones[..1] };
@@ -406,6 +409,9 @@ fn index_scan_matches_full_scan_for_every_comparison() {
             for (at, first) in values.iter().enumerate() {
                 let second = values[(at + 2) % values.len()];
                 for condition in conditions(other, first, second) {
+                    if cases.next().is_some_and(|case: usize| !case.is_multiple_of(SAMPLE)) {
+                        continue;
+                    }
                     let sql = format!("SELECT n FROM t WHERE {condition}");
                     // Skip queries that fail in a full scan, since an index scan may never reach the failing row.
                     let Some(expected) = db.sorted_rows_with_optimizer("off", &sql) else { continue };
@@ -418,7 +424,7 @@ fn index_scan_matches_full_scan_for_every_comparison() {
             }
         }
     });
-    assert!(count > 5_000, "only {count} were answered");
+    assert!(count > 5_000 / SAMPLE, "only {count} were answered");
     assert!(different.is_empty(), "{} of {count} differ:\n{}", different.len(), different.join("\n"));
 }
 
@@ -561,7 +567,7 @@ fn database_with_many_indexes() -> Database {
 #[test]
 fn multi_column_conditions_match_full_scan() {
     let db = RefCell::new(database_with_many_indexes());
-    let config = ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() };
+    let config = ProptestConfig { cases: 600 / SAMPLE as u32, failure_persistence: None, ..ProptestConfig::default() };
     proptest!(config, |(condition in arbitrary_condition(), order in prop::sample::select(vec!["a", "b, a", "c DESC", "s", "f"]))| {
         let mut db = db.borrow_mut();
         let sql = format!("SELECT n FROM t WHERE {condition}");

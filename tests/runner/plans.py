@@ -1,0 +1,99 @@
+"""The stages of `make test` and `make test-all`. `make check` narrows those of `make test`."""
+
+import os
+import shlex
+from collections.abc import Iterable
+
+from .processes import CARGO, TARGET
+from .stages import Stage
+
+QUICK = shlex.quote(str(TARGET / "debug"))
+OPTIMISED = shlex.quote(str(TARGET / "release"))
+KINDS = ["", "overlay", "downloads", "swarm"]
+TOOLS = "iproute2 ethtool nftables openssl chromium firefox-esr postgresql-15 python3-psycopg flake8 mypy shellcheck"
+
+
+def simulate(kinds: Iterable[str], seeds: str, programs: str = QUICK) -> str:
+    """The command for these kinds of simulation. The empty kind is the rotation of store, SQL and pools."""
+    runs = [f"{programs}/rockpool-sim --brief --twice 7 --seeds {seeds} {kind and '--kind'} {kind}" for kind in kinds]
+    return "; ".join(runs)
+
+
+def browse(specs: Iterable[str], programs: str = QUICK) -> str:
+    return f'ROCKPOOL_BIN_DIR={programs} ROCKPOOL_TAB_MIB="${{MIB:-}}" npm test --silent -- {shlex.join(specs)}'
+
+
+TEST_DURATION = "30 minutes the first time, and 15 once everything is built"
+TEST = [
+    Stage("setup", "installing the compilers and Node.js", "scripts/setup; scripts/node-modules", 2),
+    Stage(
+        "tools", "installing browsers, PostgreSQL and linters",
+        f"scripts/lab {TOOLS} || echo 'Going on: the stages that need them will say so.'", 3, ("setup",), "tools",
+    ),
+    Stage("prepare", "compiling RocksDB and the pages", "scripts/prepare debug", 5, ("setup",)),
+    Stage("build", "compiling the programs and their tests", "scripts/test build", 10, ("prepare",)),
+    Stage(
+        "format", "rustfmt",
+        f"{CARGO} fmt --all --check; {CARGO} fmt --manifest-path peer/desktop/Cargo.toml --check", 1, (), "tools",
+    ),
+    Stage(
+        "lint", "linting TypeScript, Python and shell; testing the test tools",
+        "npm run --silent check; scripts/lint-new; scripts/api test; PYTHONPATH=tests python3 -B -m unittest --buffer runner.self_test",
+        5, ("prepare", "tools"), "tools",
+    ),
+    Stage("licences", "licences and sources of dependencies", "scripts/audit", 8, ("setup",), "tools"),
+    Stage(
+        "clippy", "clippy, which also type-checks the released Rust API",
+        f"{CARGO} clippy --locked --workspace --all-targets -- -D warnings", 10, ("setup",), "cargo",
+        # It would hold Cargo's lock, and the tests would wait for it.
+        after=("prepare", "build"),
+    ),
+    Stage("api", "rustdoc, and that the Rust API has not grown", "scripts/api check", 5, ("clippy",), "cargo"),
+    Stage("doctests", "the examples in the Rust documentation", f"{CARGO} test --locked --workspace --doc", 3, ("build",), "cargo"),
+    Stage(
+        "simulator", "seeded simulations",
+        simulate(KINDS, '"${SEEDS:-60}"'), 15, ("build",), "simulator",
+    ),
+    Stage("unit", "Rust tests, from single modules to real processes", "scripts/test rust", 12, ("build", "tools")),
+    Stage(
+        "browsers", "the pages in Chromium and Firefox",
+        browse(os.environ.get("ONLY", "").replace(",", " ").split()), 7, ("build", "tools"),
+    ),
+    Stage(
+        "sqldiff", "generated SQL, compared with PostgreSQL",
+        f"scripts/sqldiff --node {QUICK}/rockpool-node --minutes 0.4 --seed 1 --cases 10 --differences 1", 1, ("build", "tools"),
+    ),
+    Stage(
+        "faults", "fault injection on real nodes, which must first detect a lying disk",
+        f"{QUICK}/rockpool-storm --minutes 0 --nodes 3 --lying-disk --expect-anomaly; {QUICK}/rockpool-storm --minutes 1",
+        2, ("build",),
+    ),
+]
+
+TEST_ALL = [
+    Stage("build", "compiling the optimised programs", "make web build", 30),
+    *(
+        Stage(name, description, command, minutes, ("build",))
+        for name, description, command, minutes in [
+            ("demo", "the demo, on both stores", "make demo PROFILE=release; make demo PROFILE=release STORE=postgres", 3),
+            ("upgrade", "a rolling upgrade from the last release, and back", "make upgrade", 15),
+            ("store", "the services and stateless nodes on PostgreSQL", "make test-store", 15),
+            ("nat", "devices behind every kind of NAT", "make nat", 10),
+            ("interop", "other WebRTC stacks", "make interop MIB=32", 8),
+            ("clients", "PostgreSQL drivers and ORMs", "make clients", 8),
+            ("acme", "certificates from an ACME server", "make acme", 2),
+            ("browsers", "the optimised pages and tab", f"scripts/lab chromium firefox-esr; {browse([], OPTIMISED)}", 6),
+            ("sql", "the SQL tests, with all their cases", f"{CARGO} test --release --locked -p rockpool-sql --test it", 6),
+            ("simulator", "more seeds of each kind of simulation", simulate(KINDS, "200", OPTIMISED), 3),
+            ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),
+            ("storm", "fault injection on real nodes", "make storm MINUTES=2", 3),
+            ("kills", "kills during real transfers", "make kills KILLS=50", 4),
+            ("sqldiff", "generated SQL from new seeds", "make sqldiff MINUTES=2", 3),
+            ("mutants", "planted bugs, which the simulator must find", "make mutants", 10),
+            ("desktop", "the desktop app", "make desktop-test", 12),
+            ("packages", "packages and images on minimal Debian machines", "make dist-test", 35),
+            ("install", "the README's installation; packages from a new clone", "make install-test ONLY=readme,prebuilt", 4),
+            ("cargo-install", "cargo install --git of both programs", "make install-test ONLY=cargo", 50),
+        ]
+    ),
+]

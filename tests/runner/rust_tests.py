@@ -1,0 +1,117 @@
+"""Runs Rust tests from one queue, each in a process of its own.
+
+`cargo test` runs one test program after the other, and leaves cores idle at the end of each. With `-p` it also compiles
+dependencies again, with other features. cargo-nextest takes minutes to install. Neither lets a test say that it skipped.
+"""
+
+import json
+import os
+import tempfile
+import time
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass
+from pathlib import Path
+
+from . import processes, workspace
+from .processes import CARGO, CORES, TARGET, output_of
+from .stages import SKIP, Result
+
+BUILD = [CARGO, "build", "--locked", "--workspace", "--bins", "--tests"]
+# Only so that a test that hangs is named, and the run ends.
+TIMEOUT_S = 600
+OUTPUT_LINES_MAX = 80
+# The longest tests start first, by their times in earlier runs.
+TIMES = TARGET / "test-times.json"
+PROGRAMS = TARGET / "test-programs.json"
+
+
+@dataclass(frozen=True)
+class Test:
+    crate: workspace.Crate
+    program: str
+    name: str
+
+    def __str__(self) -> str:
+        return f"{self.crate.name} {self.name}"
+
+
+def build() -> None:
+    """Compiles the programs and tests, and lists the latter, so that running them needs no lock of Cargo's."""
+    messages = map(json.loads, output_of(*BUILD, "--message-format=json-render-diagnostics").splitlines())
+    built = [it for it in messages if it.get("executable") and it["profile"]["test"]]
+    PROGRAMS.write_text(json.dumps({it["executable"]: os.path.relpath(it["manifest_path"]) for it in built}))
+
+
+def find(crate_names: Sequence[str], only: str) -> list[Test]:
+    """The built tests of these crates, or of all, whose names contain `only`."""
+    crates = workspace.read_crates()
+    if unknown := set(crate_names) - {crate.name for crate in crates}:
+        raise SystemExit(f"There is no crate {', '.join(unknown)}. The crates are: {', '.join(it.name for it in crates)}")
+    tests = []
+    for program, manifest in sorted(json.loads(PROGRAMS.read_text()).items()):
+        crate = workspace.owner(crates, Path(manifest))
+        assert crate is not None, manifest
+        if not crate_names or crate.name in crate_names:
+            names = [line.removesuffix(": test") for line in output_of(program, "--list", "--format=terse").splitlines()]
+            tests += [Test(crate, program, name) for name in names if only in name]
+    if not tests:
+        raise SystemExit("No test matches.")
+    return tests
+
+
+def use_toolchain_libraries() -> None:
+    """The tests of a procedural macro link the standard library dynamically."""
+    folders = [output_of("rustc", "--print", "target-libdir").strip(), os.environ.get("LD_LIBRARY_PATH")]
+    os.environ["LD_LIBRARY_PATH"] = os.pathsep.join(filter(None, folders))
+
+
+def run(tests: Sequence[Test]) -> bool:
+    """Returns whether no test failed."""
+    try:
+        times: dict[str, float] = json.loads(TIMES.read_text())
+    except (OSError, ValueError):
+        times = {}
+    results: dict[Test, Result] = {}
+    # More than one a core, since many tests wait for other processes.
+    with ThreadPoolExecutor(CORES + 1) as pool:
+        queue = {pool.submit(run_one, test): test for test in sorted(tests, key=lambda test: -times.get(str(test), 1))}
+        for future in as_completed(queue):
+            test = queue[future]
+            result = results[test] = future.result()
+            times[str(test)] = round(result.seconds, 2)
+            if result.status != "passed" or result.seconds >= 1:
+                print(f"{len(results)}/{len(tests)} {result.seconds:5.1f} s {result.status} {test}")
+    TIMES.write_text(json.dumps(times, indent=0))
+
+    failed = [test for test in tests if results[test].status == "FAILED"]
+    skipped = [test for test in tests if results[test].status == "skipped"]
+    for test in failed + skipped:
+        print(f"--- {test}\n{results[test].note}")
+    for test in failed:
+        print(f"again: make crate CRATE={test.crate.name} ONLY={test.name}")
+    print(f"{len(tests) - len(failed) - len(skipped)} passed, {len(failed)} failed, {len(skipped)} skipped")
+    return not failed
+
+
+def run_one(test: Test) -> Result:
+    started = time.monotonic()
+    env = os.environ | {"CARGO_MANIFEST_DIR": str(test.crate.folder.absolute())}
+    with tempfile.TemporaryFile() as file:
+        # Without --quiet, the test's first line would continue the harness's own.
+        command = [test.program, "--exact", test.name, "--nocapture", "--quiet"]
+        status = processes.run(command, file, env, test.crate.folder, TIMEOUT_S)
+        file.seek(0)
+        output = file.read().decode(errors="replace")
+    seconds = time.monotonic() - started
+    if status == 0 and "0 failed; 1 ignored" in output:
+        return Result("skipped", seconds, "skipped: it is marked as ignored")
+    if status != 0 or "ok. 1 passed" not in output:
+        ending = f"stopped after {TIMEOUT_S} s" if status is None else f"exit status {status}"
+        lines = output.splitlines()
+        if len(lines) > OUTPUT_LINES_MAX:
+            lines[OUTPUT_LINES_MAX // 2:-OUTPUT_LINES_MAX // 2] = ["[...]"]
+        return Result("FAILED", seconds, "\n".join([*lines, ending]))
+    if skip := SKIP.search(output):
+        return Result("skipped", seconds, skip[1])
+    return Result("passed", seconds)
