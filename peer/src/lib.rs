@@ -22,6 +22,7 @@ pub mod doctor;
 pub mod files;
 pub mod home;
 pub mod link;
+pub mod local;
 mod local_client;
 mod private_file;
 pub mod store;

@@ -27,6 +27,7 @@ mod people;
 mod pgbench;
 mod pool_upgrade;
 mod revocation;
+mod rust_client;
 mod schema_jobs;
 mod service;
 mod sql;

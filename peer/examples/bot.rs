@@ -1,0 +1,50 @@
+//! A bot that answers `!ping` and `!who` until the pool is closed.
+//!
+//! ```sh
+//! rockpool open POOL --detach
+//! cargo run --example bot [HOME]
+//! ```
+
+use rockpool_peer::local::{Client, Error};
+use serde_json::json;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let home = std::env::args_os().nth(1).map(PathBuf::from);
+    if let Err(error) = run(home.as_deref()).await {
+        eprintln!("bot: {error}");
+        return ExitCode::FAILURE;
+    }
+    ExitCode::SUCCESS
+}
+
+pub(crate) async fn run(home: Option<&Path>) -> Result<(), Error> {
+    let client = Client::connect(home).await?;
+    let mut events = client.subscribe().await?;
+    client.say("I answer !ping and !who").await?;
+    while let Some(event) = events.next().await? {
+        let Some(message) = event.message() else { continue };
+        let answer = match message.text.trim() {
+            "!ping" => "pong".to_owned(),
+            "!who" => format!("Online: {}", people_online(&client).await?),
+            _ => continue,
+        };
+        // One failure is no reason to stop: the author may have retracted the message meanwhile.
+        if let Err(error) = client.reply(&message.id, &answer).await {
+            eprintln!("bot: cannot answer {}: {error}", message.id);
+        }
+    }
+    Ok(())
+}
+
+/// Requests that have no method of their own go as JSON.
+async fn people_online(client: &Client) -> Result<String, Error> {
+    let reply = client.request(json!({"kind": "status"})).await?;
+    let devices = reply["status"]["present"].as_array().into_iter().flatten();
+    let mut names: Vec<&str> = devices.filter_map(|device| device["author"].as_str()).collect();
+    names.sort_unstable();
+    names.dedup();
+    Ok(names.join(", "))
+}
