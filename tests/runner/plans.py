@@ -28,7 +28,7 @@ TEST = [
     Stage("setup", "installing the compilers and Node.js", "scripts/setup; scripts/node-modules", 2),
     Stage(
         "tools", "installing browsers, PostgreSQL and linters",
-        f"scripts/lab {TOOLS} || echo 'Going on: the stages that need them will say so.'", 3, ("setup",), "tools",
+        f"scripts/lab {TOOLS} || echo 'Going on: the stages that need them will say so.'", 3, ("setup",), "apt",
     ),
     Stage("prepare", "compiling RocksDB and the pages", "scripts/prepare debug", 5, ("setup",)),
     Stage("build", "compiling the programs and their tests", "scripts/test build", 10, ("prepare",)),
@@ -38,7 +38,8 @@ TEST = [
     ),
     Stage(
         "lint", "linting TypeScript, Python and shell; testing the test tools",
-        "npm run --silent check; scripts/lint-new; scripts/api test; PYTHONPATH=tests python3 -B -m unittest --buffer runner.self_test",
+        "npm run --silent check; scripts/lint-new; scripts/api test; "
+        "PYTHONPATH=tests python3 -B -m unittest --buffer runner.self_test",
         5, ("prepare", "tools"), "tools",
     ),
     Stage("licences", "licences and sources of dependencies", "scripts/audit", 8, ("setup",), "tools"),
@@ -49,7 +50,7 @@ TEST = [
         after=("prepare", "build"),
     ),
     Stage("api", "rustdoc, and that the Rust API has not grown", "scripts/api check", 5, ("clippy",), "cargo"),
-    Stage("doctests", "the examples in the Rust documentation", f"{CARGO} test --locked --workspace --doc", 3, ("build",), "cargo"),
+    Stage("doctests", "the documentation's examples", f"{CARGO} test --locked --workspace --doc", 3, ("build",), "cargo"),
     Stage(
         "simulator", "seeded simulations",
         simulate(KINDS, '"${SEEDS:-60}"'), 15, ("build",), "simulator",

@@ -33,7 +33,7 @@ def read_crates() -> list[Crate]:
 def owner(crates: list[Crate], path: Path) -> Crate | None:
     """The innermost crate whose folder holds `path`."""
     around = [crate for crate in crates if path.is_relative_to(crate.folder)]
-    return max(around, key=lambda crate: len(crate.folder.parts), default=None)
+    return max(around, key=lambda crate: len(crate.folder.parts)) if around else None
 
 
 def with_dependents(crates: list[Crate], names: Iterable[str]) -> set[str]:

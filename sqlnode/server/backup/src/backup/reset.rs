@@ -87,7 +87,7 @@ pub(super) async fn reset_tables(
     Ok((!fits).then_some(fresh))
 }
 
-/// Like [`reset_tables`], for an external database that its own tools have restored. The members stay. `highest` is the
+/// Like `reset_tables`, for an external database that its own tools have restored. The members stay. `highest` is the
 /// highest node id that is known to have been given.
 pub async fn reset_external_tables(database: &Database, keyring: &Keyring, highest: NodeId) -> Result<(), DbError> {
     let environment = database.environment();
