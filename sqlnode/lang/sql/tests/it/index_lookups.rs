@@ -11,8 +11,7 @@ use rockpool_sql::{
 };
 use rockpool_stores::MemoryStore;
 
-/// The quick build runs one in so many cases of the two longest tests. `make test-all` runs them all, optimised.
-const SAMPLE: usize = if cfg!(debug_assertions) { 7 } else { 1 };
+use crate::stride;
 
 /// A store that records its read and write sets, as cluster transactions do.
 #[derive(Default)]
@@ -409,7 +408,7 @@ fn index_scan_matches_full_scan_for_every_comparison() {
             for (at, first) in values.iter().enumerate() {
                 let second = values[(at + 2) % values.len()];
                 for condition in conditions(other, first, second) {
-                    if cases.next().is_some_and(|case: usize| !case.is_multiple_of(SAMPLE)) {
+                    if cases.next().is_some_and(|case: usize| !case.is_multiple_of(stride())) {
                         continue;
                     }
                     let sql = format!("SELECT n FROM t WHERE {condition}");
@@ -424,7 +423,7 @@ fn index_scan_matches_full_scan_for_every_comparison() {
             }
         }
     });
-    assert!(count > 5_000 / SAMPLE, "only {count} were answered");
+    assert!(count > 5_000 / stride(), "only {count} were answered");
     assert!(different.is_empty(), "{} of {count} differ:\n{}", different.len(), different.join("\n"));
 }
 
@@ -567,7 +566,8 @@ fn database_with_many_indexes() -> Database {
 #[test]
 fn multi_column_conditions_match_full_scan() {
     let db = RefCell::new(database_with_many_indexes());
-    let config = ProptestConfig { cases: 600 / SAMPLE as u32, failure_persistence: None, ..ProptestConfig::default() };
+    let config =
+        ProptestConfig { cases: 600 / stride() as u32, failure_persistence: None, ..ProptestConfig::default() };
     proptest!(config, |(condition in arbitrary_condition(), order in prop::sample::select(vec!["a", "b, a", "c DESC", "s", "f"]))| {
         let mut db = db.borrow_mut();
         let sql = format!("SELECT n FROM t WHERE {condition}");

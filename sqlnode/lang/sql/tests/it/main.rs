@@ -17,3 +17,8 @@ mod sequences;
 mod subqueries;
 mod syntax;
 mod user_types;
+
+/// The longest sweeps run one in so many of their cases. `make test-all` runs them all.
+fn stride() -> usize {
+    if std::env::var_os("ROCKPOOL_ALL_CASES").is_some() { 1 } else { 7 }
+}

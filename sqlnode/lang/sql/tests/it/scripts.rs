@@ -273,20 +273,20 @@ fn format_sorted_rows(result: Result<Vec<StatementOutput>, SqlError>) -> String 
 
 #[test]
 fn optimizer_rules_preserve_results() {
-    for path in script_paths() {
+    let subsets = [
+        "fold",
+        "push",
+        "push,joins",
+        "push,access",
+        "push,access,order",
+        "order",
+        "prune",
+        "push,minmax",
+        "push,minmax,access",
+    ];
+    for (index, path) in script_paths().into_iter().enumerate() {
         let text = std::fs::read_to_string(&path).unwrap();
-        for rules in [
-            "off",
-            "fold",
-            "push",
-            "push,joins",
-            "push,access",
-            "push,access,order",
-            "order",
-            "prune",
-            "push,minmax",
-            "push,minmax,access",
-        ] {
+        for rules in subsets.into_iter().skip(index % crate::stride()).step_by(crate::stride()).chain(["off"]) {
             let (mut all, mut some) = (Database::new("on"), Database::new(rules));
             let lines = text.lines().filter_map(|line| line.split_once("> ")).filter(|(tags, _)| !tags.contains(' '));
             for (_, line) in lines {
@@ -339,7 +339,7 @@ fn stored_and_deparsed_defaults_match_their_expression() {
     let (mut count, mut different) = (0, Vec::new());
     for entry in std::fs::read_dir(folder).unwrap() {
         let text = std::fs::read_to_string(entry.unwrap().path()).unwrap();
-        for given in text.lines().filter_map(|line| line.strip_prefix("> select ")) {
+        for given in text.lines().filter_map(|line| line.strip_prefix("> select ")).step_by(crate::stride()) {
             // Skip queries that are not plain expression lists, and expressions that are not valid defaults.
             let Ok(wanted) = single_value(db.run(&format!("SELECT row({given})::text"))) else { continue };
             if db.run(&format!("ALTER TABLE kept ALTER value SET DEFAULT row({given})::text")).is_err() {
@@ -359,6 +359,6 @@ fn stored_and_deparsed_defaults_match_their_expression() {
             }
         }
     }
-    assert!(count > 500, "only {count} expressions were defaults");
+    assert!(count > 500 / crate::stride(), "only {count} expressions were defaults");
     assert!(different.is_empty(), "{} of {count} differ:\n{}", different.len(), different.join("\n"));
 }

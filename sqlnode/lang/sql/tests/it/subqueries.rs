@@ -83,7 +83,7 @@ fn arbitrary_rows() -> impl Strategy<Value = Vec<Numbers>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(16))]
+    #![proptest_config(ProptestConfig::with_cases(16_u32.div_ceil(crate::stride() as u32)))]
 
     #[test]
     fn optimized_subqueries_match_naive_evaluation(
