@@ -11,6 +11,8 @@ export { expect, PASSWORD };
 
 /** The hash of `body {}`, which Playwright puts into Firefox for each screenshot. */
 const SCREENSHOT_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCO";
+/** Firefox's own notice of a WebSocket that a navigation closes, which Playwright sometimes reports as the page's error. */
+const SOCKET_CLOSED = /^The connection to wss?:\S+ was interrupted while the page was loading/;
 
 export class World {
   readonly folder = mkdtempSync(join(tmpdir(), "rockpool-web-"));
@@ -75,7 +77,7 @@ export const test = base.extend<{ world: World }>({
     await Promise.all([...Program.running].map((program) => program.kill()));
     for (const page of world.pages) await page.context().close();
     rmSync(world.folder, { recursive: true, force: true });
-    expect(world.complaints.filter((it) => !it.includes(SCREENSHOT_STYLE))).toEqual([]);
+    expect(world.complaints.filter((it) => !it.includes(SCREENSHOT_STYLE) && !SOCKET_CLOSED.test(it))).toEqual([]);
   },
 });
 

@@ -42,6 +42,9 @@ pub(crate) const FILE_NAMES_BY_KIND: [(Kind, &str); 10] = [
 
 /// The type of a JSON key that was null or depends on timing: only its presence is required.
 const ANY_TYPE: &str = "any";
+/// The outputs that list messages whose receipts have arrived.
+const SETTLED_RECEIPTS: [&str; 5] =
+    ["api history ", "api search ", "rockpool export ", "rockpool history ", "rockpool search "];
 /// JSON keys whose content varies between runs: sometimes null or empty, or keyed by metric.
 const TIMING_DEPENDENT_KEYS: [&str; 12] = [
     "backups",
@@ -134,6 +137,12 @@ impl Surface {
             Value::Bool(_) => "boolean",
             Value::Number(_) => "number",
             Value::String(_) => "string",
+            // The receipts of a message that was just sent may still be on their way. The history has older ones.
+            Value::Array(_)
+                if path.ends_with(".delivered_to") && !SETTLED_RECEIPTS.iter().any(|it| path.starts_with(it)) =>
+            {
+                "array"
+            }
             Value::Array(items) => {
                 items.iter().for_each(|item| self.insert_json_at(&format!("{path}[]"), item));
                 "array"

@@ -84,13 +84,18 @@ fn old_offers_of_every_kind_are_served() -> Result<()> {
         let version = wait_for_item(&absent, &["offers"], |it| it["name"] == "for one device.txt" && it["bytes"] == 7)?;
         ensure!(version["whispered_to"].is_string(), "the new version of a whispered offer is public: {version}");
 
-        sender.must(&["withdraw", &offer_id(&sender, "piped.txt")?])?;
-        wait_until_deleted(&sender, hash(&fetched.join("piped.txt"))?.as_bytes())
+        ensure_deleted_by(&sender, &fetched.join("piped.txt"), || {
+            sender.must(&["withdraw", &offer_id(&sender, "piped.txt")?])
+        })
     })
 }
 
-/// Waits until no file in the home has this hash.
-fn wait_until_deleted(device: &Device, content: &[u8; 32]) -> Result<()> {
+/// Checks that the home has a copy of `original` before `action`, and soon after it none.
+fn ensure_deleted_by<T>(device: &Device, original: &Path, action: impl FnOnce() -> Result<T>) -> Result<()> {
+    let hash = hash(original)?;
+    let content = hash.as_bytes();
+    wait_until("a copy of the file", DEADLINE, || has_file(&device.home, content).ok()?.then_some(()))?;
+    action()?;
     wait_until("the deletion of a file", DEADLINE, || (!has_file(&device.home, content).ok()?).then_some(()))
 }
 
@@ -127,7 +132,8 @@ fn old_downloads_go_on_from_every_state() -> Result<()> {
             [("stopped.bin", &[][..]), ("outdated", &[]), ("picked", &[]), ("versioned", &["--replace"])]
         {
             let done = get(&receiver, name, &got, flags)?;
-            ensure!(done["received_bytes"].as_u64() < done["bytes"].as_u64(), "{name} began again: {done}");
+            let bytes = done["received_bytes"].as_u64().zip(done["bytes"].as_u64());
+            ensure!(bytes.is_some_and(|(received, all)| received < all), "{name} began again: {done}");
             ensure_as_offered(&env, &got, name)?;
         }
         get(&receiver, "failed", &got, &[])?;
@@ -182,10 +188,10 @@ fn old_mirrors_serve_without_the_sender_and_go_on_mirroring() -> Result<()> {
         fs::rename(root.join("files/paused.txt"), shared.join("paused.txt"))?;
         let (sender, _at_sender) = open(&env, SENDER, POOL)?;
         wait_for_output(&mirror, &["mirror", POOL], |usage| (usage["offers"] == 9).then_some(()))?;
-        sender.must(&["withdraw", &offer_id(&sender, "preview.jpg")?])?;
-        wait_until_deleted(&mirror, hash(&shared.join("preview.jpg"))?.as_bytes())?;
-        mirror.must(&["mirror", POOL, "--off"])?;
-        wait_until_deleted(&mirror, hash(&shared.join("album/a.jpg"))?.as_bytes())?;
+        ensure_deleted_by(&mirror, &shared.join("preview.jpg"), || {
+            sender.must(&["withdraw", &offer_id(&sender, "preview.jpg")?])
+        })?;
+        ensure_deleted_by(&mirror, &shared.join("album/a.jpg"), || mirror.must(&["mirror", POOL, "--off"]))?;
         ensure_as_offered(&env, &root.join("files/eve"), "note.txt").context("the user's own download")
     })
 }

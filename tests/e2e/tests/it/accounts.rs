@@ -1,6 +1,5 @@
 //! End-to-end tests of accounts: device linking, recovery, guests, name changes and key changes.
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -80,13 +79,15 @@ fn send_and_get_author_name(device: &Device, words: &str, listener: &mut OpenPoo
 /// created.
 fn rerun_without_network(test: &str) -> Result<bool> {
     let inside = || {
-        let mut command = Command::new("unshare");
-        command.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]).env("ROCKPOOL_TEST_OFFLINE", "1");
+        let mut command = rockpool_e2e::namespace::Namespace::unshare_command();
+        command.args(["sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]).env("ROCKPOOL_TEST_OFFLINE", "1");
         command
     };
-    if std::env::var_os("ROCKPOOL_TEST_OFFLINE").is_some()
-        || !inside().arg("true").output().is_ok_and(|it| it.status.success())
-    {
+    if std::env::var_os("ROCKPOOL_TEST_OFFLINE").is_some() {
+        return Ok(false);
+    }
+    if !inside().arg("true").output().is_ok_and(|it| it.status.success()) {
+        eprintln!("skipped: the network cannot be taken away, so this runs with it");
         return Ok(false);
     }
     let output = inside().arg(std::env::current_exe()?).args(["--exact", test]).output()?;
