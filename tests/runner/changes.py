@@ -52,7 +52,8 @@ def plan(files: Sequence[str], crates: list[workspace.Crate]) -> tuple[list[Stag
         commands |= {"format": None, "clippy": None}
     if libraries or changed("tests/api/", "scripts/api", "docs/reference/rust-api.md"):
         commands["api"] = None
-    if kinds := sorted({kind for crate in affected for kind in SIMULATIONS.get(crate, [])}):
+    simulated = set(SIMULATIONS) if "rockpool-sim" in edited else affected
+    if kinds := sorted({kind for crate in simulated for kind in SIMULATIONS.get(crate, [])}):
         commands["simulator"] = plans.simulate(kinds, SEEDS)
     if any(Path(file).name in ("Cargo.lock", "deny.toml") for file in files):
         commands["licences"] = None

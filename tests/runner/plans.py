@@ -23,15 +23,15 @@ def browse(specs: Iterable[str], programs: str = QUICK) -> str:
     return f'ROCKPOOL_BIN_DIR={programs} ROCKPOOL_TAB_MIB="${{MIB:-}}" npm test --silent -- {shlex.join(specs)}'
 
 
-TEST_DURATION = "30 minutes the first time, and 15 once everything is built"
+TEST_DURATION = "55 minutes the first time, and 30 once everything is built"
 TEST = [
     Stage("setup", "installing the compilers and Node.js", "scripts/setup; scripts/node-modules", 2),
     Stage(
         "tools", "installing browsers, PostgreSQL and linters",
         f"scripts/lab {TOOLS} || echo 'Going on: the stages that need them will say so.'", 3, ("setup",), "apt",
     ),
-    Stage("prepare", "compiling RocksDB and the pages", "scripts/prepare debug", 5, ("setup",)),
-    Stage("build", "compiling the programs and their tests", "scripts/test build", 10, ("prepare",)),
+    Stage("prepare", "compiling RocksDB and the pages", "scripts/prepare debug", 7, ("setup",)),
+    Stage("build", "compiling the programs and their tests", "scripts/test build", 15, ("prepare",)),
     Stage(
         "format", "rustfmt",
         f"{CARGO} fmt --all --check; {CARGO} fmt --manifest-path peer/desktop/Cargo.toml --check", 1, (), "tools",
@@ -40,12 +40,12 @@ TEST = [
         "lint", "linting TypeScript, Python and shell; testing the test tools",
         "npm run --silent check; scripts/lint-new; scripts/api test; "
         "PYTHONPATH=tests python3 -B -m unittest --buffer runner.self_test",
-        5, ("prepare", "tools"), "tools",
+        15, ("prepare", "tools"), "tools",
     ),
-    Stage("licences", "licences and sources of dependencies", "scripts/audit", 8, ("setup",), "tools"),
+    Stage("licences", "licences and sources of dependencies", "scripts/audit", 30, ("setup",), "tools"),
     Stage(
         "clippy", "clippy, which also type-checks the released Rust API",
-        f"{CARGO} clippy --locked --workspace --all-targets -- -D warnings", 10, ("setup",), "cargo",
+        f"{CARGO} clippy --locked --workspace --all-targets -- -D warnings", 25, ("setup",), "cargo",
         # It would hold Cargo's lock, and the tests would wait for it.
         after=("prepare", "build"),
     ),
@@ -53,12 +53,12 @@ TEST = [
     Stage("doctests", "the documentation's examples", f"{CARGO} test --locked --workspace --doc", 3, ("build",), "cargo"),
     Stage(
         "simulator", "seeded simulations",
-        simulate(KINDS, '"${SEEDS:-60}"'), 15, ("build",), "simulator",
+        simulate(KINDS, '"${SEEDS:-60}"'), 25, ("build",), "simulator",
     ),
-    Stage("unit", "Rust tests, from single modules to real processes", "scripts/test rust", 12, ("build", "tools")),
+    Stage("unit", "Rust tests, from single modules to real processes", "scripts/test rust", 22, ("build", "tools")),
     Stage(
         "browsers", "the pages in Chromium and Firefox",
-        browse(os.environ.get("ONLY", "").replace(",", " ").split()), 7, ("build", "tools"),
+        browse(os.environ.get("ONLY", "").replace(",", " ").split()), 12, ("build", "tools"),
     ),
     Stage(
         "sqldiff", "generated SQL, compared with PostgreSQL",
@@ -83,8 +83,12 @@ TEST_ALL = [
             ("interop", "other WebRTC stacks", "make interop MIB=32", 8),
             ("clients", "PostgreSQL drivers and ORMs", "make clients", 8),
             ("acme", "certificates from an ACME server", "make acme", 2),
-            ("browsers", "the optimised pages and tab", f"scripts/lab chromium firefox-esr; {browse([], OPTIMISED)}", 6),
-            ("sql", "the SQL tests, with all their cases", f"{CARGO} test --release --locked -p rockpool-sql --test it", 6),
+            ("browsers", "the optimised pages and tab", f"make web; scripts/lab {TOOLS}; {browse([], OPTIMISED)}", 6),
+            (
+                "unit", "end-to-end and compatibility tests on these programs; all cases of the SQL sweeps",
+                f"ROCKPOOL_BIN_DIR={OPTIMISED} ROCKPOOL_ALL_CASES=1 "
+                "make crate CRATE='rockpool-e2e rockpool-releases rockpool-sql'", 30,
+            ),
             ("simulator", "more seeds of each kind of simulation", simulate(KINDS, "200", OPTIMISED), 3),
             ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),
             ("storm", "fault injection on real nodes", "make storm MINUTES=2", 3),

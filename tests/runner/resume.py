@@ -27,6 +27,7 @@ class Progress:
         self.results[name] = result
         # After an edit, the result says nothing about the content that this run began with.
         if _content_hash() != self._content:
+            print(f"Files have changed during this run, so the result of {name} is not kept for the next.")
             return
         unfinished = self._file.with_suffix(".new")
         unfinished.write_text(json.dumps({self._content: {name: astuple(it) for name, it in self.results.items()}}))

@@ -88,6 +88,7 @@ class Runner(unittest.TestCase):
             ("tests/e2e/tests/it/main.rs", "rockpool-e2e", "rockpool-bench"),
             ("tests/web/talk.spec.ts", "tests/web/talk.spec.ts", "clippy"),
             ("Cargo.lock", "rockpool-types rockpool-sctp scripts/audit", "npm"),
+            ("tests/sim/src/lib.rs", "rockpool-sim store swarm", "rockpool-sql"),
             ("README.md", "rockpool-repo", "clippy npm"),
         ]:
             words = {word.strip(";") for stage in changes.plan([file], crates)[0] for word in stage.command.split()}

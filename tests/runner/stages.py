@@ -15,7 +15,7 @@ PROGRESS_INTERVAL_S = 60
 FAILURE_LINES_MAX = 400
 # Our tests' line with a reason, and the counts of Playwright and of our harnesses.
 SKIP = re.compile(r"^\s*(skipped: .*|(\d+ passed, \d+ failed, )?[1-9]\d* skipped)$", re.IGNORECASE | re.MULTILINE)
-COUNT = re.compile(r"\d+ passed|checks hold")
+COUNT = re.compile(r"(?:^\s*|ok\. |^\w+: )(\d+) passed")
 
 Status = Literal["passed", "FAILED", "skipped", "not run"]
 
@@ -118,7 +118,8 @@ def _run_stage(stage: Stage, log: Path) -> Result:
         status = processes.run([*priority, "bash", "-euo", "pipefail", "-c", stage.command], output, env)
     seconds = time.monotonic() - started
     lines = _lines(log)
-    note = _last([line for line in lines if COUNT.search(line) or line.startswith("NOT CHECKED")])
+    passed = sum(int(found[1]) for found in map(COUNT.search, lines) if found)
+    note = f"{passed} passed" if passed else _last([line for line in lines if line.startswith("NOT CHECKED")])
     if status != 0:
         return Result("FAILED", seconds, _last(lines))
     if skips := [line for line in lines if SKIP.match(line)]:
