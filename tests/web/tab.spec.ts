@@ -79,7 +79,7 @@ test("a large file goes both ways in little memory, and goes on after the tab is
       .evaluate((bar: HTMLProgressElement) => bar.value)
       .then((bytes) => bytes / MIB);
   const tabs = await profile.processes("renderer");
-  const before = await weigh(tabs, async () => {
+  const before = await weigh(page, tabs, async () => {
     await press(page, "Download down.bin");
     await expect.poll(doneMib, { timeout: 0, intervals: [250] }).toBeGreaterThan(mib / 2);
   });
@@ -93,14 +93,16 @@ test("a large file goes both ways in little memory, and goes on after the tab is
   await section(page, "Files");
   const kept = await doneMib();
   expect(kept).toBeGreaterThan(mib / 8);
-  await ann.open();
-  const after = await weigh(await profile.processes("renderer"), () => finished(page, "down.bin"));
+  const after = await weigh(page, await profile.processes("renderer"), async () => {
+    await ann.open();
+    await finished(page, "down.bin");
+  });
   const saved = await save(page, "down.bin");
   expect(await digest(saved)).toBe(wanted);
   [saved, source].forEach((path) => rmSync(path));
 
   const back = await generate(join(world.folder, "up.bin"), mib);
-  const sending = await weigh(await profile.processes("renderer"), async () =>
+  const sending = await weigh(page, await profile.processes("renderer"), async () =>
     ann.run("get", await share(page, back, ann), "--to", ann.folder),
   );
   expect(await digest(join(ann.folder, "up.bin"))).toBe(await digest(back));

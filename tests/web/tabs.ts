@@ -10,6 +10,7 @@ import { button, isIn, press, visitAsGuest } from "./steps";
 import { type World, expect, test } from "./world";
 
 export const MIB = 1 << 20;
+const IDLE_MIB_MAX = 176;
 
 /** Starts the node with its listener for browsers, and answers that address. */
 export const serve = (world: World, ...flags: string[]) =>
@@ -75,9 +76,11 @@ function status(id: number) {
 }
 
 /** The most MiB that one of these processes has had during `work`: all that is resident but the browser's own program files. */
-export async function weigh(processes: number[], work: () => Promise<unknown>) {
+export async function weigh(page: Page, processes: number[], work: () => Promise<unknown>) {
   const mib = (id: number) =>
     [...status(id).matchAll(/Rss(?:Anon|Shmem):\s+(\d+)/g)].reduce((sum, [, kib]) => sum + Number(kib) / 1024, 0);
+  // Loading leaves several copies of the WebAssembly as garbage, which is not the work's.
+  await expect.poll(() => page.requestGC().then(() => Math.max(...processes.map(mib)))).toBeLessThan(IDLE_MIB_MAX);
   let peak = 0;
   const looking = setInterval(() => (peak = Math.max(peak, ...processes.map(mib))), 50);
   await work().finally(() => clearInterval(looking));
