@@ -15,6 +15,7 @@
 
 #[cfg(feature = "calls")]
 mod codec;
+mod compat;
 mod id;
 pub mod limits;
 pub mod stun;

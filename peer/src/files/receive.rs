@@ -92,6 +92,9 @@ pub struct Download {
     state: Mutex<State>,
 }
 
+// Earlier releases had it automatically.
+impl std::panic::UnwindSafe for Download {}
+
 #[derive(Debug, Default)]
 struct State {
     /// Open `.part` files of large items, by manifest position.

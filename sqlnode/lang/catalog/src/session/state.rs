@@ -43,6 +43,10 @@ pub struct SessionState {
     pub temporary_schema_is_new: bool,
 }
 
+// Earlier releases had both automatically.
+impl std::panic::UnwindSafe for SessionState {}
+impl std::panic::RefUnwindSafe for SessionState {}
+
 #[derive(Clone, Debug, Default)]
 pub struct RoutineState {
     pub copy_step: Option<super::CopyStep>,
