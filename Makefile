@@ -103,7 +103,8 @@ clean: ## Remove what was built and what the demonstration left; the compiled Ro
 ## Parts of make test
 
 lint: ## Formatting, linters, types, documentation, the released Rust API and licences
-	@scripts/test test format,lint,clippy,api,licences
+	@scripts/test test format,lint,clippy,api
+	@scripts/audit
 
 unit: ## All Rust tests and doctests
 	@scripts/test test unit,doctests
@@ -117,7 +118,7 @@ crate: ## The tests of one crate; CRATE=rockpool-sql, ONLY=part of a name
 web-test: ## The pages and the tab in Chromium and Firefox ESR, with screenshots in target/web-test; ONLY=tab,board, MIB=1024
 	@scripts/test test browsers
 
-simulate: ## The simulator's smoke seeds, every seventh twice; SEEDS=60
+simulate: ## The simulator's smoke seeds, every seventh twice; SEEDS=40
 	@scripts/test test simulator
 
 sqldiff-short: ## A few fixed cases of sqldiff

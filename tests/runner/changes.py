@@ -55,8 +55,6 @@ def plan(files: Sequence[str], crates: list[workspace.Crate]) -> tuple[list[Stag
     simulated = set(SIMULATIONS) if "rockpool-sim" in edited else affected
     if kinds := sorted({kind for crate in simulated for kind in SIMULATIONS.get(crate, [])}):
         commands["simulator"] = plans.simulate(kinds, SEEDS)
-    if any(Path(file).name in ("Cargo.lock", "deny.toml") for file in files):
-        commands["licences"] = None
     if any(not file.endswith((".rs", ".md", ".toml", ".lock", ".proto")) for file in files):
         commands["lint"] = None
     if changed("tests/sqldiff/", "scripts/sqldiff"):

@@ -15,8 +15,9 @@ TOOLS = "iproute2 ethtool nftables openssl chromium firefox-esr postgresql-15 py
 
 def simulate(kinds: Iterable[str], seeds: str, programs: str = QUICK) -> str:
     """The command for these kinds of simulation. The empty kind is the rotation of store, SQL and pools."""
-    runs = [f"{programs}/rockpool-sim --brief --twice 7 --seeds {seeds} {kind and '--kind'} {kind}" for kind in kinds]
-    return "; ".join(runs)
+    # The simulator's own tests run the first seeds.
+    command = f"{programs}/rockpool-sim --brief --twice 7 --from 41 --seeds {seeds}"
+    return "; ".join(f"{command} --kind {kind}" if kind else command for kind in kinds)
 
 
 def browse(specs: Iterable[str], programs: str = QUICK) -> str:
@@ -42,7 +43,6 @@ TEST = [
         "PYTHONPATH=tests python3 -B -m unittest --buffer runner.self_test",
         15, ("prepare", "tools"), "tools",
     ),
-    Stage("licences", "licences and sources of dependencies", "scripts/audit", 30, ("setup",), "tools"),
     Stage(
         "clippy", "clippy, which also type-checks the released Rust API",
         f"{CARGO} clippy --locked --workspace --all-targets -- -D warnings", 25, ("setup",), "cargo",
@@ -53,7 +53,7 @@ TEST = [
     Stage("doctests", "the documentation's examples", f"{CARGO} test --locked --workspace --doc", 3, ("build",), "cargo"),
     Stage(
         "simulator", "seeded simulations",
-        simulate(KINDS, '"${SEEDS:-60}"'), 25, ("build",), "simulator",
+        simulate(KINDS, '"${SEEDS:-40}"'), 25, ("build",), "simulator",
     ),
     Stage("unit", "Rust tests, from single modules to real processes", "scripts/test rust", 22, ("build", "tools")),
     Stage(
@@ -73,6 +73,10 @@ TEST = [
 
 TEST_ALL = [
     Stage("build", "compiling the optimised programs", "make web build", 30),
+    Stage(
+        "lto", "compiling the packages' programs while other stages wait",
+        f"{CARGO} build --profile lto --locked --workspace --bin rockpool --bin rockpool-node", 0, ("build",), "cargo",
+    ),
     *(
         Stage(name, description, command, minutes, ("build",))
         for name, description, command, minutes in [
@@ -82,10 +86,11 @@ TEST_ALL = [
             ("nat", "devices behind every kind of NAT", "make nat", 10),
             ("interop", "other WebRTC stacks", "make interop MIB=32", 8),
             ("clients", "PostgreSQL drivers and ORMs", "make clients", 8),
+            ("audit", "advisories about dependencies", "scripts/audit", 4),
             ("acme", "certificates from an ACME server", "make acme", 2),
             ("browsers", "the optimised pages and tab", f"make web; scripts/lab {TOOLS}; {browse([], OPTIMISED)}", 6),
             (
-                "unit", "end-to-end and compatibility tests on these programs; all cases of the SQL sweeps",
+                "unit", "end-to-end and compatibility tests on these programs; all cases of the sweeps",
                 f"ROCKPOOL_BIN_DIR={OPTIMISED} ROCKPOOL_ALL_CASES=1 "
                 "make crate CRATE='rockpool-e2e rockpool-releases rockpool-sql'", 30,
             ),
@@ -96,9 +101,9 @@ TEST_ALL = [
             ("sqldiff", "generated SQL from new seeds", "make sqldiff MINUTES=2", 3),
             ("mutants", "planted bugs, which the simulator must find", "make mutants", 10),
             ("desktop", "the desktop app", "make desktop-test", 12),
-            ("packages", "packages and images on minimal Debian machines", "make dist-test", 35),
             ("install", "the README's installation; packages from a new clone", "make install-test ONLY=readme,prebuilt", 4),
             ("cargo-install", "cargo install --git of both programs", "make install-test ONLY=cargo", 50),
         ]
     ),
+    Stage("packages", "packages and images on minimal Debian machines", "make dist-test", 10, ("lto",)),
 ]

@@ -38,6 +38,7 @@ class Test:
 
 def build() -> None:
     """Compiles the programs and tests, and lists the latter, so that running them needs no lock of Cargo's."""
+    os.environ.setdefault("RUSTC_WRAPPER", os.path.abspath("scripts/rustc-for-tests"))
     messages = map(json.loads, output_of(*BUILD, "--message-format=json-render-diagnostics").splitlines())
     built = [it for it in messages if it.get("executable") and it["profile"]["test"]]
     PROGRAMS.write_text(json.dumps({it["executable"]: os.path.relpath(it["manifest_path"]) for it in built}))
@@ -74,7 +75,7 @@ def run(tests: Sequence[Test]) -> bool:
         times = {}
     results: dict[Test, Result] = {}
     # More than one a core, since many tests wait for other processes.
-    with ThreadPoolExecutor(CORES + 1) as pool:
+    with ThreadPoolExecutor(CORES + 2) as pool:
         queue = {pool.submit(run_one, test): test for test in sorted(tests, key=lambda test: -times.get(str(test), 1))}
         for future in as_completed(queue):
             test = queue[future]

@@ -87,7 +87,7 @@ class Runner(unittest.TestCase):
             ("engine/core/tests/it/main.rs", "rockpool-engine", "rockpool-runtime"),
             ("tests/e2e/tests/it/main.rs", "rockpool-e2e", "rockpool-bench"),
             ("tests/web/talk.spec.ts", "tests/web/talk.spec.ts", "clippy"),
-            ("Cargo.lock", "rockpool-types rockpool-sctp scripts/audit", "npm"),
+            ("Cargo.lock", "rockpool-types rockpool-sctp rockpool-repo", "npm"),
             ("tests/sim/src/lib.rs", "rockpool-sim store swarm", "rockpool-sql"),
             ("README.md", "rockpool-repo", "clippy npm"),
         ]:

@@ -171,7 +171,21 @@ impl Subject {
     }
 }
 
-/// Tries every damage to every file and subfolder. Returns each one's refusal, if any.
+/// Every damage to every file and subfolder in `make test-all`. Otherwise one to each, in a rotation that `turn` shifts.
+fn cases(files: &Files, turn: usize) -> Vec<(&PathBuf, Damage)> {
+    let mut cases = Vec::new();
+    for (index, path) in files.keys().enumerate() {
+        let mut damages = vec![Damage::Remove, Damage::Truncate, Damage::Corrupt];
+        damages.retain(|damage| with_damage(files, path, *damage).is_some());
+        if std::env::var_os("ROCKPOOL_ALL_CASES").is_none() {
+            damages = vec![damages[(index + turn) % damages.len()]];
+        }
+        cases.extend(damages.into_iter().map(|damage| (path, damage)));
+    }
+    cases
+}
+
+/// Tries each of the [`cases`]. Returns each one's refusal, if any.
 fn try_every_damage(killed: bool) -> Result<Vec<(String, Damage, Option<String>)>> {
     let root = tempfile::tempdir()?;
     let (mut subject, whole) = Subject::create(root.path(), killed)?;
@@ -179,9 +193,7 @@ fn try_every_damage(killed: bool) -> Result<Vec<(String, Damage, Option<String>)
     let remedies =
         [&rescue, "restore a backup", "write the line", "delete tls/node.pem", "rockpool.toml", "--forget all"];
     let (mut outcomes, mut failures) = (Vec::new(), Vec::new());
-    for (path, damage) in
-        whole.keys().flat_map(|path| [Damage::Remove, Damage::Truncate, Damage::Corrupt].map(|it| (path, it)))
-    {
+    for (path, damage) in cases(&whole, usize::from(killed)) {
         // RocksDB's diagnostic logs are all alike.
         let name = path.display().to_string();
         let Some(damaged) = with_damage(&whole, path, damage).filter(|_| !name.contains("LOG.old")) else { continue };

@@ -5,5 +5,6 @@ mod documents;
 mod ec2;
 mod features;
 mod layering;
+mod licences;
 mod portability;
 mod setup;

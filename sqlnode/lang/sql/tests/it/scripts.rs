@@ -314,13 +314,14 @@ fn optimizer_rules_preserve_results() {
 fn schema_change_modes_preserve_results() {
     for path in script_paths() {
         let text = std::fs::read_to_string(&path).unwrap();
+        let lines = text.lines().filter_map(|line| line.split_once("> ")).filter(|(tags, _)| !tags.contains(' '));
+        let mut eager = Database::new("on");
+        let answers: Vec<_> = lines.map(|(_, line)| (line, format_sorted_rows(eager.run(line)))).collect();
         for mode in [SchemaChangeMode::Transactional, SchemaChangeMode::Online { rows_min: 0 }] {
-            let (mut eager, mut other) = (Database::new("on"), Database::new("on"));
+            let mut other = Database::new("on");
             set_schema_change_mode(&other.session, mode);
-            let lines = text.lines().filter_map(|line| line.split_once("> ")).filter(|(tags, _)| !tags.contains(' '));
-            for (_, line) in lines {
-                let (expected, got) = (format_sorted_rows(eager.run(line)), format_sorted_rows(other.run(line)));
-                assert_eq!(expected, got, "{} {mode:?}: {line}", path.display());
+            for (line, expected) in &answers {
+                assert_eq!(*expected, format_sorted_rows(other.run(line)), "{} {mode:?}: {line}", path.display());
             }
         }
     }
