@@ -14,6 +14,8 @@ const fn v<T>() -> T {
 /// Requires a place to have the type `T`. Unlike a reference, a pointer does not coerce through `Deref`.
 fn is<T: ?Sized>(_: *const T) {}
 
+// The releases.
+
 mod ac20131;
 
 #[rustfmt::skip]

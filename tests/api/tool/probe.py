@@ -45,7 +45,7 @@ def probe_crate(root: Path, needed: list[str]) -> Iterator[Path]:
     try:
         manifest = '[package]\nname = "api-probe"\nedition = "2024"\n[dependencies]\n'
         (crate / "Cargo.toml").write_text(manifest + "".join(f"{name}.workspace = true\n" for name in needed))
-        (crate / "src/lib.rs").write_text(ROOT_MODULE.read_text().partition("#[rustfmt::skip]")[0] + "mod pins;\n")
+        (crate / "src/lib.rs").write_text(ROOT_MODULE.read_text().partition("// The releases.")[0] + "mod pins;\n")
         (root / "Cargo.toml").write_text(re.sub(r"(?m)^members = \[", 'members = ["api-probe", ', saved[root / "Cargo.toml"]))
         yield crate / "src/pins"
     finally:
