@@ -15,7 +15,9 @@ const BUILT_TAB = join(process.env.ROCKPOOL_PAGES_DIR ?? ".build/pages", "tab");
 const heading = (page: Page, name: string) => page.getByRole("heading", { name });
 const card = (page: Page, name: string) => page.getByRole("group", { name, exact: true });
 
-test("the app installs, starts offline with its history, and delivers what was written there", async ({ world }) => {
+test("the app installs, starts offline with its history, and delivers what was written there @full-chromium", async ({
+  world,
+}) => {
   const url = await serve(world);
   const [ann, bob] = await world.pool("ann", "bob");
   await ann.run("say", "said before");
@@ -206,9 +208,11 @@ test("a phone has a bottom bar, Back closes what is open, Enter makes a line, an
     expect(ann.daemon!.said).not.toContain("Tides");
     await press(dialog, "Send to everybody");
     await ann.daemon!.says(/Tides <b>today/);
-    await ann.run("get", await ann.daemon!.says(/"id":"(\w+)","name":"2 items"/), "--to", ann.folder);
-    const saved = readdirSync(ann.folder, { recursive: true, encoding: "utf8" }).find((it) => it.endsWith("a (2).txt"));
-    expect(readFileSync(join(ann.folder, saved!), "utf8")).toBe("second");
+    // Not ann's own folder: Node.js 18 cannot list a tree that has a socket.
+    const shared = join(world.folder, "shared");
+    await ann.run("get", await ann.daemon!.says(/"id":"(\w+)","name":"2 items"/), "--to", shared);
+    const saved = readdirSync(shared, { recursive: true, encoding: "utf8" }).find((it) => it.endsWith("a (2).txt"));
+    expect(readFileSync(join(shared, saved!), "utf8")).toBe("second");
     await expect.poll(() => page.evaluate(() => caches.has("rockpool-share"))).toBe(false);
   });
 });
@@ -239,7 +243,7 @@ test("a second tab hands over its invite, takes over on request, and waits for t
   await isIn(third, "");
 });
 
-test("mentions, whispers and pushes notify, as plain text", async ({ world }) => {
+test("mentions, whispers and pushes notify, as plain text @full-chromium", async ({ world }) => {
   const url = await serve(world);
   const [ann, bob] = await world.pool("ann", "bob");
   await bob.run("close");

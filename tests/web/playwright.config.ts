@@ -7,6 +7,27 @@ import { defineConfig } from "@playwright/test";
 const onPath = (...names: string[]) =>
   names.flatMap((name) => process.env.PATH!.split(delimiter).map((folder) => join(folder, name))).find(existsSync);
 
+const full = onPath("chromium", "chromium-browser");
+// The same engine without the browser around it, which costs seconds of CPU time for each window.
+const shell = process.env.ROCKPOOL_ALL_CASES ? undefined : onPath("chromium-headless-shell");
+/** Tagged tests, and all that is no test: benchmarks, recordings and screenshots. */
+const NEEDS_FULL_CHROMIUM = /@full-chromium|^(?!.*\.spec\.ts)/;
+
+const chromium = (executablePath: string | undefined, ...without: RegExp[]) => ({
+  grepInvert: [/@firefox-only/, ...without],
+  use: {
+    launchOptions: {
+      executablePath,
+      args: [
+        "--disable-gpu",
+        "--allow-loopback-in-peer-connection",
+        "--use-fake-device-for-media-stream",
+        "--use-fake-ui-for-media-stream",
+      ],
+    },
+  },
+});
+
 export default defineConfig({
   outputDir: "../../target/web-test",
   // Patience with slow machines, not a measure of anything.
@@ -18,21 +39,8 @@ export default defineConfig({
   forbidOnly: true,
   reporter: "list",
   projects: [
-    {
-      name: "chromium",
-      grepInvert: /@firefox-only/,
-      use: {
-        launchOptions: {
-          executablePath: onPath("chromium", "chromium-browser"),
-          args: [
-            "--disable-gpu",
-            "--allow-loopback-in-peer-connection",
-            "--use-fake-device-for-media-stream",
-            "--use-fake-ui-for-media-stream",
-          ],
-        },
-      },
-    },
+    { name: "chromium", ...chromium(full), grep: shell ? NEEDS_FULL_CHROMIUM : undefined },
+    ...(shell ? [{ name: "chromium-shell", ...chromium(shell, NEEDS_FULL_CHROMIUM) }] : []),
     {
       name: "firefox",
       grep: /@firefox/,

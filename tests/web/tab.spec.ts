@@ -62,7 +62,7 @@ test("a tab and a daemon talk, whisper, and pass on files of every awkward size 
 });
 
 // An idle tab has about 100 MiB, so one that held the file would pass the limit. `make web-test MIB=1024` is the long form.
-test("a large file goes both ways in little memory, and goes on after the tab is killed", async ({ world }) => {
+test("a large file goes both ways in little memory, and goes on after the tab is killed @long", async ({ world }) => {
   const mib = Number(process.env.ROCKPOOL_TAB_MIB || 128);
   test.setTimeout((test.info().timeout * mib) / Math.min(mib, 256));
   await serve(world);
