@@ -106,7 +106,7 @@ lint: ## Formatting, linters, types, documentation, the released Rust API and li
 	@scripts/test test format,lint,clippy,api
 	@scripts/audit
 
-unit: ## All Rust tests and doctests
+unit: ## The Rust tests, except the long ones, and the doctests
 	@scripts/test test unit,doctests
 
 crate: ## The tests of one crate; CRATE=rockpool-sql, ONLY=part of a name

@@ -10,7 +10,8 @@ from .stages import Stage
 QUICK = shlex.quote(str(TARGET / "debug"))
 OPTIMISED = shlex.quote(str(TARGET / "release"))
 KINDS = ["", "overlay", "downloads", "swarm"]
-TOOLS = "iproute2 ethtool nftables openssl chromium firefox-esr postgresql-15 python3-psycopg flake8 mypy shellcheck"
+BROWSERS = "chromium chromium-headless-shell firefox-esr"
+TOOLS = f"{BROWSERS} iproute2 ethtool nftables openssl postgresql-15 python3-psycopg flake8 mypy shellcheck"
 
 
 def simulate(kinds: Iterable[str], seeds: str, programs: str = QUICK) -> str:
@@ -55,10 +56,10 @@ TEST = [
         "simulator", "seeded simulations",
         simulate(KINDS, '"${SEEDS:-40}"'), 25, ("build",), "simulator",
     ),
-    Stage("unit", "Rust tests, from single modules to real processes", "scripts/test rust", 22, ("build", "tools")),
+    Stage("unit", "Rust tests, from modules to real processes", "scripts/test rust --long omit", 18, ("build", "tools")),
     Stage(
         "browsers", "the pages in Chromium and Firefox",
-        browse(os.environ.get("ONLY", "").replace(",", " ").split()), 12, ("build", "tools"),
+        browse(os.environ.get("ONLY", "").replace(",", " ").split() or ["--grep-invert=@long"]), 10, ("build", "tools"),
     ),
     Stage(
         "sqldiff", "generated SQL, compared with PostgreSQL",
@@ -88,11 +89,14 @@ TEST_ALL = [
             ("clients", "PostgreSQL drivers and ORMs", "make clients", 8),
             ("audit", "advisories about dependencies", "scripts/audit", 4),
             ("acme", "certificates from an ACME server", "make acme", 2),
-            ("browsers", "the optimised pages and tab", f"make web; scripts/lab {TOOLS}; {browse([], OPTIMISED)}", 6),
             (
-                "unit", "end-to-end and compatibility tests on these programs; all cases of the sweeps",
-                f"ROCKPOOL_BIN_DIR={OPTIMISED} ROCKPOOL_ALL_CASES=1 "
-                "make crate CRATE='rockpool-e2e rockpool-releases rockpool-sql'", 30,
+                "browsers", "the optimised pages and tab, in the full browsers",
+                f"make web; scripts/lab {TOOLS}; ROCKPOOL_ALL_CASES=1 {browse([], OPTIMISED)}", 10,
+            ),
+            (
+                "unit", "end-to-end and compatibility tests on these programs; long tests; all cases of the sweeps",
+                f"scripts/prepare debug; scripts/test build; ROCKPOOL_BIN_DIR={OPTIMISED} ROCKPOOL_ALL_CASES=1 "
+                "scripts/test rust --long add rockpool-e2e rockpool-releases rockpool-sql", 30,
             ),
             ("simulator", "more seeds of each kind of simulation", simulate(KINDS, "200", OPTIMISED), 3),
             ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),

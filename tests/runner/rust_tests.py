@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Literal
 
 from . import processes, workspace
 from .processes import CARGO, CORES, TARGET, output_of
@@ -24,6 +25,7 @@ OUTPUT_LINES_MAX = 80
 # The longest tests start first, by their times in earlier runs.
 TIMES = TARGET / "test-times.json"
 PROGRAMS = TARGET / "test-programs.json"
+LONG = Path("tests/runner/long.txt")
 
 
 @dataclass(frozen=True)
@@ -44,21 +46,39 @@ def build() -> None:
     PROGRAMS.write_text(json.dumps({it["executable"]: os.path.relpath(it["manifest_path"]) for it in built}))
 
 
-def find(crate_names: Sequence[str], only: str) -> list[Test]:
-    """The built tests of these crates, or of all, whose names contain `only`."""
+def find() -> list[Test]:
+    """All the tests that were built."""
     crates = workspace.read_crates()
-    if unknown := set(crate_names) - {crate.name for crate in crates}:
-        raise SystemExit(f"There is no crate {', '.join(unknown)}. The crates are: {', '.join(it.name for it in crates)}")
     tests = []
     for program, manifest in sorted(json.loads(PROGRAMS.read_text()).items()):
         crate = workspace.owner(crates, Path(manifest))
         assert crate is not None, manifest
-        if not crate_names or crate.name in crate_names:
-            names = [line.removesuffix(": test") for line in output_of(program, "--list", "--format=terse").splitlines()]
-            tests += [Test(crate, program, name) for name in names if only in name]
-    if not tests:
-        raise SystemExit("No test matches.")
+        lines = output_of(program, "--list", "--format=terse").splitlines()
+        tests += [Test(crate, program, line.removesuffix(": test")) for line in lines]
     return tests
+
+
+def select(tests: Sequence[Test], crate_names: Sequence[str], only: str, long: Literal["omit", "add"] | None) -> list[Test]:
+    """Those of these crates, or of all, whose names contain `only`. The long tests of all crates can be omitted or added."""
+    if unknown := set(crate_names) - set(known := [crate.name for crate in workspace.read_crates()]):
+        raise SystemExit(f"There is no crate {', '.join(unknown)}. The crates are: {', '.join(known)}")
+    long_names = read_long_names()
+    if gone := long_names - set(map(str, tests)):
+        raise SystemExit(f"{LONG} lists tests that do not exist: {', '.join(sorted(gone))}")
+    chosen = {str(test) for test in tests if only in test.name and test.crate.name in (crate_names or known)}
+    if long == "add":
+        chosen |= long_names
+    if long == "omit" and chosen & long_names:
+        print(f"NOT CHECKED: {len(chosen & long_names)} long tests, which `make test-all` runs")
+        chosen -= long_names
+    if not chosen:
+        raise SystemExit("No test matches.")
+    return [test for test in tests if str(test) in chosen]
+
+
+def read_long_names() -> set[str]:
+    lines = (" ".join(line.partition("#")[0].split()) for line in LONG.read_text(encoding="utf-8-sig").splitlines())
+    return set(filter(None, lines))
 
 
 def use_toolchain_libraries() -> None:

@@ -119,7 +119,8 @@ def _run_stage(stage: Stage, log: Path) -> Result:
     seconds = time.monotonic() - started
     lines = _lines(log)
     passed = sum(int(found[1]) for found in map(COUNT.search, lines) if found)
-    note = f"{passed} passed" if passed else _last([line for line in lines if line.startswith("NOT CHECKED")])
+    omitted = _last([line for line in lines if line.startswith("NOT CHECKED")])
+    note = "; ".join(filter(None, [f"{passed} passed" if passed else "", omitted]))
     if status != 0:
         return Result("FAILED", seconds, _last(lines))
     if skips := [line for line in lines if SKIP.match(line)]:
