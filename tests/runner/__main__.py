@@ -65,7 +65,7 @@ def test_all(names: list[str]) -> bool:
     if os.environ.get("ONLY"):
         raise SystemExit("Choose the stages of `make test-all` with STAGES=, not ONLY=.")
     logs = LOGS / "all"
-    progress = Progress(logs / "progress.json")
+    progress = Progress(logs / "progress.json", plans.TEST_ALL, plans.USED_ONLY_BY)
     chosen = stages.select(plans.TEST_ALL, names or [it.name for it in plans.TEST_ALL if not progress.has_passed(it.name)])
     minutes = sum(stage.minutes for stage in chosen)
     print(f"{len(chosen)} of {len(plans.TEST_ALL)} stages to run, which may take {minutes} minutes on two cores. Logs: {logs}")

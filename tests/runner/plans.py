@@ -106,8 +106,42 @@ TEST_ALL = [
             ("mutants", "planted bugs, which the simulator must find", "make mutants", 10),
             ("desktop", "the desktop app", "make desktop-test", 12),
             ("install", "the README's installation; packages from a new clone", "make install-test ONLY=readme,prebuilt", 4),
-            ("cargo-install", "cargo install --git of both programs", "make install-test ONLY=cargo", 50),
         ]
     ),
     Stage("packages", "packages and images on minimal Debian machines", "make dist-test", 10, ("lto",)),
+    Stage("cargo-install", "cargo install --git of both programs", "make install-test ONLY=cargo", 50, after=("packages",)),
 ]
+
+# The stages of `make test-all` that must run again after a change below these paths. The longest match counts.
+# A change anywhere else repeats them all.
+USED_ONLY_BY = {
+    ".ci/": "",
+    "README.md": "install packages",
+    "bench/": "unit",
+    "docs/": "install packages",
+    "docs/guide/install.md": "install packages cargo-install",
+    "docs/operating/": "install packages store unit",
+    "docs/reference/sql": "install packages sqldiff",
+    "scripts/acme": "acme",
+    "scripts/audit": "audit",
+    "scripts/mutants": "mutants",
+    "scripts/packaging/": "install packages cargo-install desktop",
+    "scripts/release-build": "upgrade",
+    "scripts/test-store": "store",
+    "scripts/upgrade": "upgrade",
+    "sqlnode/tests/": "store unit",
+    "tests/clients/": "clients unit",
+    "tests/compat/": "unit",
+    "tests/desktop/": "desktop packages",
+    "tests/dist/": "install packages cargo-install",
+    "tests/e2e/": "demo store nat interop clients unit storm kills",
+    "tests/e2e/tests/": "store unit",
+    "tests/interop/": "interop",
+    "tests/runner/": "unit",
+    # A stage's own command is always compared.
+    "tests/runner/plans.py": "",
+    "tests/sim/": "simulator campaign mutants storm unit",
+    "tests/sqldiff/": "sqldiff",
+    "tests/storm/": "storm unit",
+    "tests/web/": "browsers demo",
+}

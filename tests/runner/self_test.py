@@ -7,7 +7,7 @@ import unittest
 from pathlib import Path
 from unittest import mock
 
-from . import changes, processes, rust_tests, stages, workspace
+from . import changes, plans, processes, rust_tests, stages, workspace
 from .resume import Progress
 from .stages import Result, Stage
 
@@ -79,13 +79,29 @@ class Runner(unittest.TestCase):
     def test_progress_holds_only_for_the_same_content(self):
         self.enterContext(contextlib.chdir(self.folder))
         subprocess.run(["git", "init", "--quiet"], check=True)
-        file = Path(".git/progress.json")
-        Path("source").write_text("one")
-        Progress(file).record("a", Result("passed"))
-        Progress(file).record("b", Result("skipped"))
-        self.assertEqual([Progress(file).has_passed(name) for name in "abc"], [True, False, False])
-        Path("source").write_text("two")
-        self.assertFalse(Progress(file).has_passed("a"))
+        plan = [Stage(name, "", "true", 1) for name in "abc"]
+
+        def load():
+            return Progress(Path(".git/progress.json"), plan, {"script": "a", "script-b": "b"})
+
+        def passed():
+            return "".join(filter(load().has_passed, "abc"))
+
+        for changed, kept in [("source", ""), ("script-a", "b"), ("script-b", "a")]:
+            for name, status in zip("abc", ["passed", "passed", "skipped"]):
+                load().record(name, Result(status))
+            self.assertEqual(passed(), "ab")
+            running = load()
+            Path(changed).write_text("new")
+            running.record("a", Result("passed"))
+            self.assertEqual(passed(), kept, changed)
+        plan[0] = Stage("a", "", "another command", 1)
+        self.assertEqual(passed(), "")
+
+    def test_paths_of_the_long_stages_exist(self):
+        for prefix, names in plans.USED_ONLY_BY.items():
+            self.assertTrue(list(Path().glob(f"{prefix}*")), prefix)
+            self.assertLessEqual(set(names.split()), {stage.name for stage in plans.TEST_ALL})
 
     def test_check_follows_dependencies(self):
         crates = workspace.read_crates()
