@@ -11,6 +11,7 @@ QUICK = shlex.quote(str(TARGET / "debug"))
 OPTIMISED = shlex.quote(str(TARGET / "release"))
 KINDS = ["", "overlay", "downloads", "swarm"]
 BROWSERS = "chromium chromium-headless-shell firefox-esr"
+NOT_LONG = "--grep-invert=@long|firefox .*@firefox-long"
 TOOLS = f"{BROWSERS} iproute2 ethtool nftables openssl postgresql-15 python3-psycopg flake8 mypy shellcheck"
 
 
@@ -59,7 +60,7 @@ TEST = [
     Stage("unit", "Rust tests, from modules to real processes", "scripts/test rust --long omit", 18, ("build", "tools")),
     Stage(
         "browsers", "the pages in Chromium and Firefox",
-        browse(os.environ.get("ONLY", "").replace(",", " ").split() or ["--grep-invert=@long"]), 10, ("build", "tools"),
+        browse(os.environ.get("ONLY", "").replace(",", " ").split() or [NOT_LONG]), 10, ("build", "tools"),
     ),
     Stage(
         "sqldiff", "generated SQL, compared with PostgreSQL",
@@ -96,7 +97,7 @@ TEST_ALL = [
             (
                 "unit", "end-to-end and compatibility tests on these programs; long tests; all cases of the sweeps",
                 f"scripts/prepare debug; scripts/test build; ROCKPOOL_BIN_DIR={OPTIMISED} ROCKPOOL_ALL_CASES=1 "
-                "scripts/test rust --long add rockpool-e2e rockpool-releases rockpool-sql", 30,
+                "scripts/test rust --long add rockpool-e2e rockpool-peer-core rockpool-releases rockpool-sql", 30,
             ),
             ("simulator", "more seeds of each kind of simulation", simulate(KINDS, "200", OPTIMISED), 3),
             ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),

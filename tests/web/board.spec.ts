@@ -129,7 +129,7 @@ function letter(number: number) {
   return JSON.stringify({ colour, width: 8, points: points.flat().map(Math.round) });
 }
 
-test("a full board is read in pages, drawn at once and exported whole", { tag: "@firefox" }, async ({ world }) => {
+test("a full board is read in pages, drawn at once and exported whole", { tag: "@firefox-long" }, async ({ world }) => {
   const [ann] = await world.pool("ann");
   await ann.fed(Array.from({ length: STROKES }, (_, number) => letter(number)).join("\n"), "board", "draw");
   const page = await world.pageOf(ann);

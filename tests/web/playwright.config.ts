@@ -1,4 +1,4 @@
-// The system's own Chromium and Firefox ESR. Firefox runs the tests that are tagged `@firefox` or `@firefox-only`.
+// The system's own Chromium and Firefox ESR. Firefox runs the tests with a tag that begins with `@firefox`.
 
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";

@@ -13,7 +13,7 @@ const dialog = (page: Page) => page.getByRole("dialog");
 const row = (page: Page, panel: string, words: string) =>
   page.getByRole("region", { name: panel }).getByRole("listitem").filter({ hasText: words });
 
-test("a newcomer gets to a first message, and a guest comes by name alone and stays @firefox", async ({ world }) => {
+test("a newcomer gets to a first message, and a guest joins by name and stays @firefox-long", async ({ world }) => {
   const ann = await world.pageOf(world.device("ann"));
   await steps.chooseCluster(ann, "rockpool://");
   await expect(ann.getByRole("alert")).toBeVisible();

@@ -262,7 +262,7 @@ async function scrollUp(scroller: Element, { step, frames }: { step: number; fra
   return seen;
 }
 
-test("a long history scrolls to its first message, in order and with few elements @firefox", async ({ world }) => {
+test("a long history scrolls to its first message, in order and with few elements @firefox-long", async ({ world }) => {
   const [ann] = await world.pool("ann");
   const first = await write(ann, 1, HISTORY);
   const web = ann.start("web", "--port", "0", "--no-browser");

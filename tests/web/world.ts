@@ -84,7 +84,7 @@ export const test = base.extend<{ world: World }>({
 /** Keeps a picture among the artefacts of the run, in target/web-test. */
 export const shot = (page: Page, name: string) => page.screenshot({ path: test.info().outputPath(`${name}.png`) });
 
-/** What is shown passes axe and fits the width: in light as it is, and in dark on a phone. Keeps both pictures. */
+/** What is shown passes axe and fits the width: in light as it is, and in dark on a phone. */
 export async function inspect(page: Page, name: string) {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
   for (const [theme, size] of [
@@ -106,7 +106,8 @@ export async function inspect(page: Page, name: string) {
       }
       return document.documentElement.scrollWidth > innerWidth ? [...found, "wider than the screen"] : found;
     }, theme);
-    await shot(page, `${name}-${theme}`);
+    // The pictures are for people, who look at a failure, at the tests that they chose, or before a release.
+    if (found.length || process.env.ONLY || process.env.ROCKPOOL_ALL_CASES) await shot(page, `${name}-${theme}`);
     expect.soft(found, `${name}, ${theme}`).toEqual([]);
   }
 }

@@ -8,7 +8,8 @@ pub(crate) fn for_each_seed(name: &str, short: std::ops::Range<u64>, test: impl 
         from.parse().expect("a number")..to.parse().expect("a number")
     });
     let many = asked.is_some();
-    for seed in asked.unwrap_or(short) {
+    let stride = if many || std::env::var_os("ROCKPOOL_ALL_CASES").is_some() { 1 } else { 5 };
+    for seed in asked.unwrap_or(short).step_by(stride) {
         if many && seed.is_multiple_of(100) {
             eprintln!("seed {seed}");
         }

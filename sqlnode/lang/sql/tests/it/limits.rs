@@ -60,7 +60,7 @@ fn maximum_nesting_fits_a_small_stack() {
     let run = || {
         let mut db = Database::new();
         db.run("CREATE TABLE t (a int PRIMARY KEY)").unwrap();
-        for depth in 1..100 {
+        for depth in (1..100).step_by(crate::stride()) {
             let shapes = [
                 format!("SELECT {}1{}", "(".repeat(depth), ")".repeat(depth)),
                 format!("SELECT {}1{}", "(SELECT ".repeat(depth), ")".repeat(depth)),
