@@ -88,10 +88,9 @@ impl Conversation<'_> {
         if text.tagged.len() > MESSAGE_TAGS_MAX {
             return Err(Refusal::TooMany { what: "people tagged in one message", max: MESSAGE_TAGS_MAX });
         }
+        let may_be_private = |id| self.log.kind(id) == Some(Kind::Whisper) || self.log.has_changed_readers(id);
         let to = match text.reply_to {
-            Some(target) if to.is_none() && self.log.kind(target) == Some(Kind::Whisper) => {
-                self.reply_recipient(target)?
-            }
+            Some(target) if to.is_none() && may_be_private(target) => self.reply_recipient(target)?,
             _ => to,
         };
         Ok(wrap_for_recipient(Body::Text(text), to))
@@ -150,6 +149,10 @@ impl Conversation<'_> {
 
     /// Returns the recipient for a reply or amendment to a message; `None` means the whole pool.
     fn reply_recipient(self, target: EntryId) -> Result<Option<Recipient>, Refusal> {
+        // The user may still mean the whisper.
+        if self.log.has_changed_readers(target) {
+            return Err(Refusal::NotFound("message to refer to: a restored device used this id for a whisper too"));
+        }
         match self.message(target).or_else(|| self.offer_as_message(target)).ok_or(Refusal::NotFound("message"))?.to {
             Some(_) if !self.membership.is_own_account(target.device) => {
                 Ok(Some(Recipient::Person(self.account_of_reader(target.device)?)))

@@ -330,3 +330,34 @@ fn random_rollbacks_lose_no_message_that_a_store_still_had() {
         assert_eq!(BTreeSet::from_iter(&shown).len(), shown.len(), "a message is repeated: {shown:?}");
     });
 }
+
+#[test]
+fn answer_to_a_whisper_whose_id_has_changed_is_refused() {
+    let (mut world, backup) = pool_with_backup();
+    run_only(&mut world, &[ANN, CAT]);
+    let public = say(&mut world, "public");
+    restore(&mut world, backup, &[ANN, BOB]);
+    let to = Recipient::Person(world.nodes[BOB].account);
+    let target = append(&mut world, Command::Whisper { to, what: WhisperContent::Text("secret".into()) });
+    assert_eq!((target, id_of(&world, BOB, "secret")), (public, public));
+
+    let reply = |target| Command::Say(Text { reply_to: Some(target), .."answer".into() });
+    // The second round follows a restart.
+    for _ in 0..2 {
+        run_only(&mut world, &[ANN, BOB, CAT]);
+        assert_eq!(id_of(&world, BOB, "public"), target);
+        for (node, command, is_accepted) in [
+            (BOB, reply(target), false),
+            (ANN, reply(target), false),
+            (BOB, Command::React(Reaction { target, sign: "yes".into(), removed: false }), false),
+            (ANN, Command::Edit(Edit { target, text: "another secret".into() }), false),
+            (BOB, reply(id_of(&world, BOB, "secret")), true),
+            (CAT, reply(target), true),
+        ] {
+            let id = world.submit_command(node, command.clone());
+            world.run_until(60 * SECOND_US, |world| world.nodes[node].replies.contains_key(&id));
+            assert_eq!(world.nodes[node].replies[&id].is_ok(), is_accepted, "device {node}: {command:?}");
+        }
+        run_only(&mut world, &[]);
+    }
+}
