@@ -23,16 +23,20 @@ async fn main() -> ExitCode {
 pub(crate) async fn run(home: Option<&Path>) -> Result<(), Error> {
     let client = Client::connect(home).await?;
     let mut events = client.subscribe().await?;
-    client.say("I answer !ping and !who").await?;
+    let greeting = client.say("I answer !ping and !who").await?;
     while let Some(event) = events.next().await? {
-        let Some(message) = event.message() else { continue };
+        if event.kind() == "skipped" && event.json()["count"] != 0 {
+            eprintln!("bot: fell behind, and missed {} events", event.json()["count"]);
+        }
+        // The history arrives as messages too, and its commands must not run again.
+        let Some(message) = event.message().filter(|message| message.at_ms >= greeting.at_ms) else { continue };
         let answer = match message.text.trim() {
             "!ping" => "pong".to_owned(),
             "!who" => format!("Online: {}", people_online(&client).await?),
             _ => continue,
         };
         // One failure is no reason to stop: the author may have retracted the message meanwhile.
-        if let Err(error) = client.reply(&message.id, &answer).await {
+        if let Err(error) = client.reply(message, &answer).await {
             eprintln!("bot: cannot answer {}: {error}", message.id);
         }
     }

@@ -164,7 +164,7 @@ impl HomeFolder {
     }
 }
 
-fn default_root() -> Result<PathBuf, ApiError> {
+pub(crate) fn default_root() -> Result<PathBuf, ApiError> {
     if let Some(home) = std::env::var_os("ROCKPOOL_HOME").filter(|home| !home.is_empty()) {
         return Ok(PathBuf::from(home));
     }

@@ -1,7 +1,7 @@
 //! What a subscriber receives.
 
 use super::call::{Call, Line};
-use super::error::Error;
+use super::error::{Error, ErrorKind};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fmt;
@@ -46,7 +46,7 @@ impl Event {
         self.json["event"].as_str().unwrap_or_default()
     }
 
-    /// Returns the new message, if the kind is `message`. This device's own messages arrive too.
+    /// Returns the message, if the kind is `message`. It may be this device's own, or an old one that the device lacked.
     pub fn message(&self) -> Option<&Message> {
         self.message.as_ref()
     }
@@ -55,31 +55,47 @@ impl Event {
     pub fn json(&self) -> &Value {
         &self.json
     }
+
+    /// Returns why the pool was closed, unless that was on request.
+    fn failure(&self) -> Option<Error> {
+        let kind = match self.json["reason"].as_str() {
+            Some("asked") => return None,
+            Some("disk") => ErrorKind::Disk,
+            _ => ErrorKind::Denied,
+        };
+        Some(Error::new(kind, self.json["text"].as_str().unwrap_or("the pool was closed")))
+    }
 }
 
 /// A subscription. The device never waits for a slow reader: it drops events, and says so in one of the kind `skipped`.
 pub struct Events {
     call: Call,
     first: Option<Event>,
-    closed: bool,
+    closed: Option<Event>,
 }
 
 impl Events {
     /// Waits for the first event, which shows that the subscription is in place.
     pub(super) async fn start(call: Call) -> Result<Events, Error> {
-        let mut events = Events { call, first: None, closed: false };
+        let mut events = Events { call, first: None, closed: None };
         events.first = events.next().await?;
         Ok(events)
     }
 
-    /// Waits for the next event. Returns `None` after `closed`, and fails if the device ends without it. Cancel-safe.
+    /// Waits for the next event. Cancel-safe.
+    ///
+    /// Returns `None` after the pool was closed on request. Fails after any other end, and if the device has ended with
+    /// events still queued for this reader.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
-        if self.first.is_some() || self.closed {
+        if self.first.is_some() {
             return Ok(self.first.take());
+        }
+        if let Some(closed) = &self.closed {
+            return closed.failure().map_or(Ok(None), Err);
         }
         let Some(Line::Event(json)) = self.call.next().await? else { return Err(Error::disconnected()) };
         let event = Event::parse(json)?;
-        self.closed = event.kind() == "closed";
+        self.closed = (event.kind() == "closed").then(|| event.clone());
         Ok(Some(event))
     }
 }

@@ -10,7 +10,7 @@ mod event;
 pub use error::{Error, ErrorKind};
 pub use event::{Event, Events, Message};
 
-use crate::home::HomeFolder;
+use crate::home::{HomeFolder, default_root};
 use call::{Call, Line};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -28,9 +28,14 @@ pub struct Client {
 impl Client {
     /// Connects to the device in the folder `home`; by default `$ROCKPOOL_HOME`, or else `~/.rockpool`.
     ///
-    /// Fails with [`ErrorKind::Unavailable`] if it has no pool open.
+    /// Fails with [`ErrorKind::Unavailable`] if it has no pool open, and with [`ErrorKind::NotFound`] if the folder is
+    /// missing.
     pub async fn connect(home: Option<&Path>) -> Result<Client, Error> {
-        let client = Client { socket: HomeFolder::open(home).map_err(Error::convert)?.socket_path() };
+        let home = home.map_or_else(default_root, |home| Ok(home.to_owned())).map_err(Error::convert)?;
+        if matches!(home.try_exists(), Ok(false)) {
+            return Err(Error::new(ErrorKind::NotFound, format!("there is no home folder {}", home.display())));
+        }
+        let client = Client { socket: HomeFolder::open(Some(&home)).map_err(Error::convert)?.socket_path() };
         client.request(json!({"kind": "status"})).await?;
         Ok(client)
     }
@@ -45,9 +50,9 @@ impl Client {
         self.post(json!({"kind": "whisper", "to": to, "text": text})).await
     }
 
-    /// Replies to the message with this [id](Message::id). A reply to a whisper is a whisper.
-    pub async fn reply(&self, message_id: &str, text: &str) -> Result<Message, Error> {
-        self.post(json!({"kind": "reply", "message": message_id, "text": text})).await
+    /// Replies to a message. A reply to a whisper is a whisper.
+    pub async fn reply(&self, to: &Message, text: &str) -> Result<Message, Error> {
+        self.post(json!({"kind": "reply", "message": to.id, "text": text})).await
     }
 
     /// Subscribes to the pool's events. The first is `opened`, and all that happen after this returns follow it.
@@ -99,6 +104,18 @@ mod tests {
         assert_eq!((event.kind(), &event.json()["height"]), ("tide", &json!(3)));
         let error = events.next().await.unwrap_err();
         assert_eq!((error.kind(), error.to_string().as_str()), (ErrorKind::Other, "too wet"));
+    }
+
+    #[tokio::test]
+    async fn a_pool_that_closes_unasked_is_an_error() {
+        for (reason, expected) in
+            [("asked", None), ("revoked", Some(ErrorKind::Denied)), ("disk", Some(ErrorKind::Disk))]
+        {
+            let closed = json!({"event": {"event": "closed", "reason": reason, "text": "why"}});
+            let mut events = answered_with(format!("{closed}\n")).subscribe().await.unwrap();
+            assert_eq!(events.next().await.unwrap().unwrap().kind(), "closed");
+            assert_eq!(events.next().await.err().map(|error| error.kind()), expected);
+        }
     }
 
     #[tokio::test]

@@ -12,10 +12,10 @@ use std::time::Duration;
 
 const POOL: &str = "reef";
 
-async fn next_from_another_device(events: &mut Events) -> Result<Message> {
+async fn next_from(this_device: bool, events: &mut Events) -> Result<Message> {
     loop {
         let event = events.next().await?.context("the pool was closed")?;
-        if let Some(message) = event.message().filter(|message| !message.this_device) {
+        if let Some(message) = event.message().filter(|message| message.this_device == this_device) {
             return Ok(message.clone());
         }
     }
@@ -35,6 +35,9 @@ fn example_bot_answers_another_device_until_its_pool_is_closed() -> Result<()> {
     robot.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)?;
     let runtime = tokio::runtime::Runtime::new()?;
     assert_eq!(runtime.block_on(bot::run(Some(&robot.home))).unwrap_err().kind(), ErrorKind::Unavailable);
+    let typo = folder.path().join("typo");
+    assert_eq!(runtime.block_on(bot::run(Some(&typo))).unwrap_err().kind(), ErrorKind::NotFound);
+    assert!(!typo.exists());
     let (at_ann, mut at_robot) = (ann.open(POOL)?, robot.open(POOL)?);
     at_robot.wait_linked("ann")?;
 
@@ -44,14 +47,14 @@ fn example_bot_answers_another_device_until_its_pool_is_closed() -> Result<()> {
         assert_eq!(events.next().await?.context("an event")?.kind(), "opened");
         let home = robot.home.clone();
         let running = tokio::spawn(async move { bot::run(Some(&home)).await });
-        assert_eq!(next_from_another_device(&mut events).await?.text, "I answer !ping and !who");
+        assert_eq!(next_from(false, &mut events).await?.text, "I answer !ping and !who");
 
         client.say("not a command").await?;
         client.say("!ping").await?;
-        let answer = next_from_another_device(&mut events).await?;
+        let answer = next_from(false, &mut events).await?;
         assert_eq!((answer.author.as_str(), answer.text.as_str(), answer.whispered_to), ("robot", "pong", None));
         client.whisper("robot", "!who").await?;
-        let answer = next_from_another_device(&mut events).await?;
+        let answer = next_from(false, &mut events).await?;
         assert_eq!((answer.text.as_str(), answer.whispered_to.as_deref()), ("Online: ann, robot", Some("ann")));
 
         assert_eq!(client.whisper("nobody", "hello").await.unwrap_err().kind(), ErrorKind::NotFound);
@@ -64,10 +67,24 @@ fn example_bot_answers_another_device_until_its_pool_is_closed() -> Result<()> {
 
         // Unlike a closed pool, a killed device is an error.
         drop(at_ann);
-        let error = next_from_another_device(&mut events).await.unwrap_err();
+        let error = next_from(false, &mut events).await.unwrap_err();
         assert_eq!(error.downcast::<rockpool_peer::local::Error>()?.kind(), ErrorKind::Unavailable);
+        let at_ann = ann.open(POOL)?;
+        assert!(client.say("!who").await?.this_device);
+
+        // That command reaches the bot with the history, after it has started.
+        ann.must(&["close"])?;
+        drop(at_ann);
+        let _at_robot = robot.open(POOL)?;
+        let mut events = Client::connect(Some(&robot.home)).await?.subscribe().await?;
+        let home = robot.home.clone();
+        let running = tokio::spawn(async move { bot::run(Some(&home)).await });
+        next_from(true, &mut events).await?;
         let _at_ann = ann.open(POOL)?;
-        assert!(client.say("back").await?.this_device);
+        assert_eq!(next_from(false, &mut events).await?.text, "!who");
+        client.say("!ping").await?;
+        assert_eq!(next_from(true, &mut events).await?.text, "pong");
+        running.abort();
         Ok(())
     };
     runtime.block_on(async { tokio::time::timeout(Duration::from_secs(120), conversation).await? })
