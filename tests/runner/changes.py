@@ -43,6 +43,8 @@ def plan(files: Sequence[str], crates: list[workspace.Crate]) -> tuple[list[Stag
     tested = (affected - SYSTEM_TESTS) | edited | {"rockpool-repo"}
     if changed(*TESTED_BY_THE_NODE):
         tested.add("rockpool-sqlnode")
+    if changed("peer/examples/bot.rs"):
+        affected.add("rockpool-e2e")
     if changed("tests/releases/"):
         tested.add("rockpool-releases")
 

@@ -117,7 +117,7 @@ TEST_ALL = [
 # A change anywhere else repeats them all.
 USED_ONLY_BY = {
     ".ci/": "",
-    "README.md": "install packages",
+    **{f"{page}.md": "install packages" for page in ["ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "README", "SECURITY"]},
     "bench/": "unit",
     "docs/": "install packages",
     "docs/guide/install.md": "install packages cargo-install",
@@ -145,4 +145,5 @@ USED_ONLY_BY = {
     "tests/sqldiff/": "sqldiff",
     "tests/storm/": "storm unit",
     "tests/web/": "browsers demo",
+    "tests/web/tone.ogg": "browsers unit",
 }

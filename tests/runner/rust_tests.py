@@ -48,6 +48,8 @@ def build() -> None:
 
 def find() -> list[Test]:
     """All the tests that were built."""
+    if not PROGRAMS.exists():
+        raise SystemExit("The tests are not built. Run: scripts/test build")
     crates = workspace.read_crates()
     tests = []
     for program, manifest in sorted(json.loads(PROGRAMS.read_text()).items()):

@@ -95,6 +95,8 @@ class Runner(unittest.TestCase):
             Path(changed).write_text("new")
             running.record("a", Result("passed"))
             self.assertEqual(passed(), kept, changed)
+        with mock.patch.dict("os.environ", NEW="other programs"):
+            self.assertEqual(passed(), "")
         plan[0] = Stage("a", "", "another command", 1)
         self.assertEqual(passed(), "")
 

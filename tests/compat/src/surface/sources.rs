@@ -14,7 +14,14 @@ pub(super) fn read_source_surface(root: &Path) -> Result<Surface> {
     for target in make_targets(&fs::read_to_string(root.join("Makefile"))?) {
         surface.insert(Kind::MakeTargets, target.to_owned());
     }
-    for code in read_files_with_extension(&root.join("peer/src"), "rs")? {
+    // The man page lists the variables whether or not anything reads them.
+    let man_page = fs::read_to_string(root.join("peer/src/cli/manual.rs")).ok();
+    let mut sources = read_files_with_extension(&root.join("peer/src"), "rs")?;
+    sources.retain(|code| Some(code) != man_page.as_ref());
+    if root.join("peer/link/src").exists() {
+        sources.extend(read_files_with_extension(&root.join("peer/link/src"), "rs")?);
+    }
+    for code in sources {
         // Counts only string literals that are exactly the variable's name, as passed to `env::var` or clap.
         for variable in mentioned_env_vars(&code).filter(|variable| code.contains(&format!("\"{variable}\""))) {
             surface.insert(Kind::Environment, format!("rockpool {variable}"));
