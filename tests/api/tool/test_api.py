@@ -31,6 +31,9 @@ pub async fn sendable() { /* body */ }
 pub async fn local(_: std::rc::Rc<u8>) {}
 pub trait Required: Send { type Key: Ord; fn key(&self) -> Self::Key; /* required */ }
 pub trait Dynamic { fn run(&self) {} /* dynamic */ }
+pub trait Derived: Sync {}
+pub trait Bounded { type Item: Default; }
+pub trait Provided { fn optional(&self) {} }
 """
 INTERNAL = """
 mod private { pub struct Plan; impl Plan { pub fn cost(_: i8) {} } }
@@ -54,6 +57,9 @@ BREAKS = {
     "sendable": ("/* body */", "local(0.into()).await"),
     "Required": ("/* required */", "fn more(&self);"),
     "Dynamic": ("/* dynamic */", "fn each<T>(&self) {}"),
+    "Derived": ("Derived: Sync", "Derived"),
+    "Bounded::Item": ("Item: Default", "Item"),
+    "Provided": ("optional(&self) {}", "optional(&self);"),
     "Plan::cost": ("i8", "i64"),
     "globbed": ("globbed", "renamed"),
 }
