@@ -7,8 +7,11 @@
 
 use rockpool_peer::local::{Client, Error};
 use serde_json::json;
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+
+const REMEMBERED_MAX: usize = 1000;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -24,17 +27,25 @@ pub(crate) async fn run(home: Option<&Path>) -> Result<(), Error> {
     let client = Client::connect(home).await?;
     let mut events = client.subscribe().await?;
     let greeting = client.say("I answer !ping and !who").await?;
+    let mut answered = VecDeque::new();
     while let Some(event) = events.next().await? {
         if event.kind() == "skipped" && event.json()["count"] != 0 {
             eprintln!("bot: fell behind, and missed {} events", event.json()["count"]);
         }
-        // The history arrives as messages too, and its commands must not run again.
-        let Some(message) = event.message().filter(|message| message.at_ms >= greeting.at_ms) else { continue };
+        let Some(message) = event.message() else { continue };
         let answer = match message.text.trim() {
             "!ping" => "pong".to_owned(),
             "!who" => format!("Online: {}", people_online(&client).await?),
             _ => continue,
         };
+        // The history arrives as messages too, and a restored device sends some again under new ids.
+        let command = (message.device_id.clone(), message.at_ms, message.text.clone());
+        if message.at_ms < greeting.at_ms || answered.contains(&command) {
+            eprintln!("bot: ignoring {}: it is a repeat, or older than this run by its author's clock", message.id);
+            continue;
+        }
+        answered.push_front(command);
+        answered.truncate(REMEMBERED_MAX);
         // One failure is no reason to stop: the author may have retracted the message meanwhile.
         if let Err(error) = client.reply(message, &answer).await {
             eprintln!("bot: cannot answer {}: {error}", message.id);

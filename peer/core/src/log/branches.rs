@@ -50,14 +50,6 @@ impl MessageLog {
         EntryId { device: pin.device, counter: by.unwrap_or(pin.counter) }
     }
 
-    /// Returns whether this id named a whisper on an abandoned branch, and now names an entry for other readers.
-    pub(crate) fn has_changed_readers(&self, id: EntryId) -> bool {
-        let recipient = |counter| self.whisper_info(EntryId { counter, ..id }).map(|whisper| whisper.to);
-        let replacements = self.chains.get(&id.device).into_iter().flat_map(|chain| chain.replacements_at(id.counter));
-        let discarded = self.conversation.discarded_whispers.get(&id).copied();
-        replacements.filter_map(recipient).chain(discarded).any(|to| Some(to) != recipient(id.counter))
-    }
-
     /// Returns the headers to send before a chain's entries from `first` on, in case the requester holds an abandoned
     /// branch. `None` means that no entries may be sent yet, since they could look like equivocation.
     pub(super) fn replacements_before(&self, device: DeviceId, first: u64) -> Option<Vec<Arc<StoredEntry>>> {
@@ -75,6 +67,7 @@ impl MessageLog {
     /// Removes a chain's entries from `first` on. What they did to earlier entries stays in effect, since their
     /// replacements do the same.
     pub(super) fn discard_branch(&mut self, directory: &Directory, device: DeviceId, first: u64) {
+        self.remember_reused_ids(device, first);
         let Some(chain) = self.chains.get_mut(&device) else { return };
         let discarded = chain.truncate_after(u64::MAX, first - 1);
         if chain.fork.take_if(|fork| fork.at().counter >= first).is_some() {
@@ -83,9 +76,6 @@ impl MessageLog {
         for (counter, known) in &discarded {
             let id = EntryId { device, counter: *counter };
             self.order.remove(&OrderKey { time: known.place, id });
-            if let Some(whisper) = self.whisper_info(id) {
-                self.conversation.discarded_whispers.insert(id, whisper.to);
-            }
             self.conversation.forget(id);
             self.offers.remove(&id);
             self.withdrawn.remove(&id);

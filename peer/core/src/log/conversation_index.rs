@@ -21,8 +21,6 @@ pub struct WhisperInfo {
 pub(super) struct ConversationIndex {
     pub(super) secret: Option<ExchangeSecret>,
     pub(super) whispers: BTreeMap<EntryId, WhisperInfo>,
-    /// The recipients of whispers on discarded branches, whose replacements may not have arrived yet.
-    pub(super) discarded_whispers: BTreeMap<EntryId, Recipient>,
     /// Message -> its edits and reactions.
     pub(super) amendments: BTreeMap<EntryId, BTreeMap<EntryId, Kind>>,
     /// Edit or reaction -> the message it amends.

@@ -41,6 +41,7 @@ mod quota;
 mod renumbering;
 mod retention;
 mod retired_keys;
+mod reused_ids;
 mod rules;
 mod stroke_index;
 pub(crate) mod sync;
@@ -144,6 +145,7 @@ pub struct MessageLog {
     /// The checkpoint to put in our next entry, which deletes entries before this counter; 0 if there is no new one.
     keep_from: u64,
     displaced: DisplacedQueue,
+    reused_ids: BTreeMap<EntryId, reused_ids::ReusedId>,
     /// The counter from which our own entries were displaced, until the peer has taken note.
     rewound_to: Option<u64>,
     rewind_count: u32,
@@ -165,6 +167,7 @@ impl MessageLog {
             keys: disk::stored_keys(&*view),
             retired_keys: disk::retired_keys(&*view),
             displaced: DisplacedQueue::load(pool, &*view),
+            reused_ids: reused_ids::load(&*view),
             sealed: BTreeMap::new(),
             retracted_by_vote: BTreeSet::new(),
             disk: LogStorage::new(pool, view),

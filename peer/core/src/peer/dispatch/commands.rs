@@ -1,7 +1,11 @@
 //! Routes the user's commands.
 
+use rockpool_trust::{Action, Motion};
+
 use crate::api::input::{Command, CommandId, WhisperContent};
 use crate::api::output::{Refusal, Reply};
+use crate::api::stored_messages::StoredMessageCommand;
+use crate::entry::EntryId;
 use crate::live::EndReason;
 use crate::peer::connections::{ConnectionContext, Connections};
 use crate::peer::conversation::Conversation;
@@ -18,6 +22,11 @@ impl Peer {
     /// Passes a command to the part of the peer that handles it. `None` means that the reply comes later, for example
     /// once the entry is durable.
     fn execute_command(&mut self, id: CommandId, command: Command) -> Result<Option<Reply>, Refusal> {
+        if target_of(&command).is_some_and(|target| self.log.take_reuse_warning(target)) {
+            return Err(Refusal::NotFound(
+                "message any more: its author restored a backup, and the id now names another. Check it, and try again",
+            ));
+        }
         let (later, done) = (|()| None, |()| Some(Reply::Done));
         let (now, queue, downloads) = (self.now.time, &mut self.write_queue, &mut self.transfers.downloads);
         let conversation = Conversation { membership: &self.membership, log: &self.log };
@@ -101,5 +110,19 @@ impl Peer {
                 Ok(Some(Reply::Done))
             }
         }
+    }
+}
+
+/// Returns the message that a command answers, changes or publishes.
+fn target_of(command: &Command) -> Option<EntryId> {
+    match command {
+        Command::Say(text) | Command::Whisper { what: WhisperContent::Text(text), .. } => text.reply_to,
+        Command::Edit(edit) => Some(edit.target),
+        Command::React(reaction) => Some(reaction.target),
+        Command::Retract(id) | Command::Kept(StoredMessageCommand::Save(id) | StoredMessageCommand::Enclose(id)) => {
+            Some(*id)
+        }
+        Command::Act(Action::Propose(Motion::Retract(pin) | Motion::Announce(pin))) => Some((*pin).into()),
+        _ => None,
     }
 }

@@ -331,33 +331,70 @@ fn random_rollbacks_lose_no_message_that_a_store_still_had() {
     });
 }
 
-#[test]
-fn answer_to_a_whisper_whose_id_has_changed_is_refused() {
+/// Ann, restored, sends something to Bob under an id at which Cat, who is offline, has her message "public".
+fn pool_with_reused_id(send: impl Fn(&World) -> Command) -> (World, EntryId) {
     let (mut world, backup) = pool_with_backup();
     run_only(&mut world, &[ANN, CAT]);
-    let public = say(&mut world, "public");
+    let id = say(&mut world, "public");
     restore(&mut world, backup, &[ANN, BOB]);
-    let to = Recipient::Person(world.nodes[BOB].account);
-    let target = append(&mut world, Command::Whisper { to, what: WhisperContent::Text("secret".into()) });
-    assert_eq!((target, id_of(&world, BOB, "secret")), (public, public));
+    let command = send(&world);
+    assert_eq!(append(&mut world, command), id);
+    (world, id)
+}
 
-    let reply = |target| Command::Say(Text { reply_to: Some(target), .."answer".into() });
-    // The second round follows a restart.
-    for _ in 0..2 {
-        run_only(&mut world, &[ANN, BOB, CAT]);
-        assert_eq!(id_of(&world, BOB, "public"), target);
-        for (node, command, is_accepted) in [
-            (BOB, reply(target), false),
-            (ANN, reply(target), false),
-            (BOB, Command::React(Reaction { target, sign: "yes".into(), removed: false }), false),
-            (ANN, Command::Edit(Edit { target, text: "another secret".into() }), false),
-            (BOB, reply(id_of(&world, BOB, "secret")), true),
-            (CAT, reply(target), true),
-        ] {
-            let id = world.submit_command(node, command.clone());
-            world.run_until(60 * SECOND_US, |world| world.nodes[node].replies.contains_key(&id));
-            assert_eq!(world.nodes[node].replies[&id].is_ok(), is_accepted, "device {node}: {command:?}");
+fn is_accepted(world: &mut World, node: usize, command: Command) -> bool {
+    let id = world.submit_command(node, command);
+    world.run_until(60 * SECOND_US, |world| world.nodes[node].replies.contains_key(&id));
+    world.nodes[node].replies[&id].is_ok()
+}
+
+fn restart(world: &mut World, nodes: &[usize]) {
+    settle(world);
+    run_only(world, &[]);
+    run_only(world, nodes);
+}
+
+#[test]
+fn answer_to_a_whisper_whose_id_has_changed_is_refused() {
+    for is_retracted_first in [false, true] {
+        let (mut world, target) = pool_with_reused_id(|world| Command::Whisper {
+            to: Recipient::Person(world.nodes[BOB].account),
+            what: WhisperContent::Text("secret".into()),
+        });
+        let reply = |target| Command::Say(Text { reply_to: Some(target), .."answer".into() });
+        if is_retracted_first {
+            run(&mut world, Command::Retract(target));
+            restart(&mut world, &[ANN, BOB, CAT]);
+        } else {
+            run_only(&mut world, &[ANN, BOB, CAT]);
+            let secret = id_of(&world, BOB, "secret");
+            assert!(is_accepted(&mut world, BOB, reply(secret)));
+            run(&mut world, Command::Retract(secret));
         }
-        run_only(&mut world, &[]);
+        assert_eq!(id_of(&world, BOB, "public"), target);
+        for _ in 0..2 {
+            for (node, command) in [
+                (BOB, reply(target)),
+                (ANN, reply(target)),
+                (BOB, Command::React(Reaction { target, sign: "yes".into(), removed: false })),
+                (ANN, Command::Edit(Edit { target, text: "another secret".into() })),
+            ] {
+                assert!(!is_accepted(&mut world, node, command.clone()), "device {node}: {command:?}");
+            }
+            restart(&mut world, &[ANN, BOB, CAT]);
+        }
+        assert!(is_accepted(&mut world, CAT, reply(target)));
     }
+}
+
+#[test]
+fn first_command_with_an_id_that_has_changed_is_refused() {
+    let (mut world, id) = pool_with_reused_id(|_| Command::Say("new".into()));
+    run_only(&mut world, &[ANN, BOB, CAT]);
+    restart(&mut world, &[ANN, BOB, CAT]);
+    assert!(!is_accepted(&mut world, ANN, Command::Retract(id)));
+    restart(&mut world, &[ANN, BOB, CAT]);
+    assert_all_show(&world, &["shared", "public", "new"]);
+    run(&mut world, Command::Retract(id));
+    assert_all_show(&world, &["shared", "new"]);
 }
