@@ -63,7 +63,8 @@ impl Respeller {
     /// Completes the type in `x::timestamp WITH NO DATA`, where `sqlparser` would insist on `TIME ZONE`.
     fn end_time_type(&mut self, with: &TokenWithSpan) -> Option<usize> {
         let last = self.out.last()?;
-        let precision_tokens = if last.token == Token::RParen { 3 } else { 0 };
+        let has_precision = last.token == Token::RParen && is_token(self.out.iter().nth_back(2), &Token::LParen);
+        let precision_tokens = if has_precision { 3 } else { 0 };
         let (span, mut before) = (last.span, self.out.iter().rev().skip(precision_tokens));
         let is_cast =
             matches!(keyword(before.next()), K::TIME | K::TIMESTAMP) && is_token(before.next(), &Token::DoubleColon);
