@@ -82,7 +82,11 @@ impl MessageLog {
 
     /// Returns whether this id named a whisper, and now names an entry for other readers.
     pub(crate) fn has_changed_readers(&self, id: EntryId) -> bool {
-        self.reused_ids.get(&id).is_some_and(|it| it.recipients.iter().any(|to| Some(*to) != self.recipient_id(id)))
+        let remembered = self.reused_ids.get(&id).into_iter().flat_map(|it| it.recipients.iter().copied());
+        // The records are missing if the store was lost since, or an earlier release discarded the branch.
+        let replacements = self.chains.get(&id.device).into_iter().flat_map(|chain| chain.replacements_at(id.counter));
+        let replaced = replacements.filter_map(|counter| self.recipient_id(EntryId { counter, ..id }));
+        remembered.chain(replaced).any(|to| Some(to) != self.recipient_id(id))
     }
 
     fn recipient_id(&self, id: EntryId) -> Option<[u8; 16]> {

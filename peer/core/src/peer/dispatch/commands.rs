@@ -113,12 +113,10 @@ impl Peer {
     }
 }
 
-/// Returns the message that a command answers, changes or publishes.
+/// Returns the message that a command changes or publishes.
 fn target_of(command: &Command) -> Option<EntryId> {
     match command {
-        Command::Say(text) | Command::Whisper { what: WhisperContent::Text(text), .. } => text.reply_to,
         Command::Edit(edit) => Some(edit.target),
-        Command::React(reaction) => Some(reaction.target),
         Command::Retract(id) | Command::Kept(StoredMessageCommand::Save(id) | StoredMessageCommand::Enclose(id)) => {
             Some(*id)
         }

@@ -388,10 +388,23 @@ fn answer_to_a_whisper_whose_id_has_changed_is_refused() {
 }
 
 #[test]
-fn first_command_with_an_id_that_has_changed_is_refused() {
+fn answer_to_a_whispers_old_id_is_refused_by_a_store_that_never_held_it() {
+    let (mut world, target) = pool_with_reused_id(|world| Command::Whisper {
+        to: Recipient::Person(world.nodes[BOB].account),
+        what: WhisperContent::Text("secret".into()),
+    });
+    run_only(&mut world, &[ANN, BOB, CAT]);
+    restore(&mut world, Memory::default(), &[ANN, BOB, CAT]);
+    assert_eq!(id_of(&world, ANN, "public"), target);
+    assert!(!is_accepted(&mut world, ANN, Command::Say(Text { reply_to: Some(target), .."answer".into() })));
+}
+
+#[test]
+fn first_change_with_an_id_that_has_changed_is_refused() {
     let (mut world, id) = pool_with_reused_id(|_| Command::Say("new".into()));
     run_only(&mut world, &[ANN, BOB, CAT]);
     restart(&mut world, &[ANN, BOB, CAT]);
+    assert!(is_accepted(&mut world, BOB, Command::React(Reaction { target: id, sign: "yes".into(), removed: false })));
     assert!(!is_accepted(&mut world, ANN, Command::Retract(id)));
     restart(&mut world, &[ANN, BOB, CAT]);
     assert_all_show(&world, &["shared", "public", "new"]);
