@@ -252,3 +252,7 @@ class Device:
         """Returns the open pool's status, which is empty if there is none."""
         done = attempt(*self.command, "status")
         return json.loads(done.stdout) if done.returncode == 0 else {}
+
+    def pid(self) -> int:
+        """Waits for a pool to be open, which the window's title does not show, and returns its process."""
+        return int(eventually("the pool to open", self.status)["pid"])

@@ -262,7 +262,7 @@ def takes_links_in_the_running_app(world: World) -> None:
 def recovers_from_crashes(world: World) -> None:
     world.await_link()
     world.hide()
-    before = world.ann.status()["pid"]
+    before = world.ann.pid()
     os.kill(before, signal.SIGKILL)
     eventually("the pool to open again", lambda: world.ann.status().get("pid", before) != before)
     world.bob("whisper", "ann", "after the crash")
@@ -281,7 +281,7 @@ def recovers_from_crashes(world: World) -> None:
 
 
 def explains_a_server_that_cannot_start(world: World) -> None:
-    server = world.ann.status()["pid"]
+    server = world.ann.pid()
     # rockpool refuses a home that others can write to.
     world.ann.home.chmod(0o777)
     os.kill(server, signal.SIGKILL)
@@ -310,7 +310,7 @@ def shares_a_running_server_and_pool(world: World) -> None:
     screenshot("shared")
     assert world.app.child("rockpool") is None
 
-    os.kill(world.ann.status()["pid"], signal.SIGKILL)
+    os.kill(world.ann.pid(), signal.SIGKILL)
     eventually("the other server to open the pool", lambda: world.ann.status().get("pid") == server.process.pid)
     focus(TITLE)
     run("xdotool", "key", "ctrl+q")

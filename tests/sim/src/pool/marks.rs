@@ -8,7 +8,7 @@
 //! * **Marks catch up**: at the end, each message is marked as delivered to every present recipient that shows it.
 
 use super::disk::Disk;
-use super::people::pool_id;
+use super::people::{account_id, pool_id};
 use super::tables::Statement;
 use super::world::World;
 use crate::trace::mark;
@@ -68,8 +68,15 @@ impl World {
 
     pub(super) fn check_marks(&mut self, author: usize, messages: &[EntryId]) -> Result<(), Failure> {
         let pool = self.devices[author].pool;
-        // The others delete what a removed device wrote too late.
-        let Some(peer) = self.devices[author].real_peer().filter(|_| !self.is_removed(pool, author)) else {
+        // The others delete what a removed device wrote too late. A removal in the log counts before the cluster knows it.
+        let account = account_id(self.people.person(author).account);
+        let is_removed = self.is_removed(pool, author)
+            || self
+                .checks
+                .commands
+                .values()
+                .any(|issued| matches!(issued.command, Command::Remove(it) if it == account));
+        let Some(peer) = self.devices[author].real_peer().filter(|_| !is_removed) else {
             return Ok(());
         };
         let mut highest = DeliveryState::Local;

@@ -122,6 +122,11 @@ async fn tabs_signal_over_websockets_and_only_clean_close_frees_seat() {
             assert_eq!(bobs.next().await, Err(status), "{last:?}");
         }
         while let Some(Ok(_)) = bobs.stream.next().await {}
+        // A message that crosses the close frame ends the socket before the seat is freed. A broken stream's lasts 3 s.
+        let deadline = tokio::time::Instant::now() + std::time::Duration::from_secs(2);
+        while !seated && anns.roster_contains(&bob_id).await && tokio::time::Instant::now() < deadline {
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
         assert_eq!(anns.roster_contains(&bob_id).await, seated, "{last:?}");
     }
 
