@@ -49,9 +49,11 @@ fn console_and_administration_work_and_the_rest_says_why_not() -> Result<()> {
     let ticket = log_in_as_root(&node)?;
     let get = |path: &str| console(&node, &format!("GET /api/{path}"), &ticket, "");
     assert_eq!(get("administration/accounts")?["accounts"][0]["suspension"]["reason"], "spam");
-    let overview = get("overview")?;
+    // The console shows a periodic sample, which may be from before the node was ready.
+    let overview =
+        wait_until("a ready node", DEADLINE, || get("overview").ok().filter(|it| it["not_ready"].is_null()))?;
     assert_eq!(overview["cluster"]["external_store"], postgres.url());
-    assert!(overview["not_ready"].is_null() && overview["cluster"]["members"][0]["role"] == "stateless", "{overview}");
+    assert_eq!(overview["cluster"]["members"][0]["role"], "stateless");
     let tables = get("tables")?;
     let accounts = tables["rows"].as_array().context("rows")?.iter().find(|table| table["name"] == "accounts");
     assert!(accounts.context("meta.accounts")?["bytes"].as_u64() > Some(0), "{tables}");
