@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from generate import Release
 from promises import PAGE
 from surface import Item, Surface, crate_of, untag
 
@@ -36,6 +37,8 @@ def problems(surface: Surface, released: set[str], offered: set[str]) -> Iterato
                 yield f"{member.place}: {visible[0]}{name} is public, but neither released nor offered"
     for path in sorted(unseen):
         yield f"{PAGE}: {path} is offered, but is hidden or does not exist"
+    for path in sorted(Release(surface, released, offered).unnamed):
+        yield f"{PAGE}: {path} is internal, but occurs in the signature of an offered item"
 
 
 def inextensible(path: str, item: Item) -> Iterator[str]:

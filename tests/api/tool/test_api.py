@@ -147,6 +147,10 @@ class ApiTest(unittest.TestCase):
         """, offered="Closed Literal new::Private new::Event Point Absent")
         self.assertEqual(self.problems(), {"Closed", "Literal", "new::Event::B", "Absent"})
 
+    def test_offered_items_must_not_use_internal_types(self) -> None:
+        self.change(LIBRARY + "#[doc(hidden)] pub struct Shared; pub fn make(_: Point) -> Shared { Shared }", offered="make")
+        self.assertEqual(self.problems(), {"Shared"})
+
     def test_a_release_with_a_page_promises_only_its_offers(self) -> None:
         self.change(LIBRARY + """
             pub struct Client(());
