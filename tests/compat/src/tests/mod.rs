@@ -150,7 +150,8 @@ fn old_offers_are_served_and_old_downloads_finish() -> Result<()> {
             hash(&files.join("unfinished").join(LARGE_FILE))? == hash(&shared.join(LARGE_FILE))?,
             "{LARGE_FILE} differs"
         );
-        ensure!(resumed["received_bytes"].as_u64() < resumed["bytes"].as_u64(), "the download began again: {resumed}");
+        let bytes = resumed["received_bytes"].as_u64().zip(resumed["bytes"].as_u64());
+        ensure!(bytes.is_some_and(|(received, all)| received < all), "the download began again: {resumed}");
 
         // With Ann offline, the phone can get the folder only from Bob's finished download.
         env.close_pool(&ann, at_ann)?;

@@ -139,11 +139,13 @@ fn old_downloads_go_on_from_every_state() -> Result<()> {
         get(&receiver, "failed", &got, &[])?;
         ensure_as_offered(&env, &got, "failed")?;
 
+        let files = [("merged/had.txt", "merged/new.txt"), ("note.txt", "note (1).txt")];
+        ensure!(files.iter().all(|(_, downloaded)| got.join(downloaded).exists()), "a downloaded file is missing");
         for name in ["merged", "note.txt", "gone.bin"] {
             let id = string_field(find_by_name(&receiver.must(&["downloads"])?, name)?, "offer")?;
             receiver.must(&["downloads", "delete", &id, "--yes"])?;
         }
-        for (kept, deleted) in [("merged/had.txt", "merged/new.txt"), ("note.txt", "note (1).txt")] {
+        for (kept, deleted) in files {
             ensure!(got.join(kept).exists(), "{kept} was there before its download, and is deleted with it");
             ensure!(!got.join(deleted).exists(), "{deleted} is not deleted with its download");
         }
