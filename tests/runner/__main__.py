@@ -56,7 +56,7 @@ def check(base: str) -> bool:
 def test(names: list[str]) -> bool:
     if not names:
         if os.environ.get("ONLY"):
-            raise SystemExit("Choose the stages of `make test` with STAGES=. ONLY= is for `make web-test` and `make crate`.")
+            print("ONLY= chooses among the browser tests, and all other stages run in full. STAGES= chooses stages.")
         print(f"On two cores this takes about {plans.TEST_DURATION}. Logs: {LOGS}")
     results = stages.run(stages.select(plans.TEST, names) if names else plans.TEST, LOGS)
     return report(results, results)
