@@ -88,7 +88,7 @@ TEST_ALL = [
             ("nat", "devices behind every kind of NAT", "make nat", 10),
             ("interop", "other WebRTC stacks", "make interop MIB=32", 8),
             ("clients", "PostgreSQL drivers and ORMs", "make clients", 8),
-            ("audit", "advisories about dependencies", "scripts/audit", 4),
+            ("audit", "advisories about dependencies", "scripts/audit --strict-if-online", 4),
             ("acme", "certificates from an ACME server", "make acme", 2),
             (
                 "browsers", "the optimised pages and tab, in the full browsers",
