@@ -63,6 +63,7 @@ use self::displaced::DisplacedQueue;
 pub use self::fork::Fork;
 pub use self::moderation::Ignore;
 use self::moderation::Moderation;
+pub(crate) use self::reused_ids::IdUse;
 use self::rules::RetentionSweep;
 pub(crate) use self::rules::{LogQuota, RetentionScope};
 use self::stroke_index::StrokeIndex;

@@ -1,9 +1,8 @@
-//! The ids of messages that this device held on a discarded branch. Each now names another entry, while the user may
-//! still mean the old one.
+//! The ids of messages on a discarded branch. Each now names another entry, while the user may still mean the old one.
 //!
 //! | key in `Table::Kept` | value |
 //! |---|---|
-//! | `ids/`, device, counter | 1 if the user was warned, else 0; then the recipients of the whispers that had the id |
+//! | `ids/`, device, counter | a bit for each `IdUse` that the user was warned of; then the recipients of the whispers that had the id |
 
 use std::collections::BTreeMap;
 
@@ -17,9 +16,21 @@ const KEY_PREFIX: &[u8] = b"ids/";
 /// With two, every entry differs from one of them.
 const RECIPIENTS_MAX: usize = 2;
 
+/// What a command does with a message. The values are stored.
+#[derive(Clone, Copy)]
+pub(crate) enum IdUse {
+    Retract = 1,
+    Edit = 2,
+    Save = 4,
+    Enclose = 8,
+    Announce = 16,
+    Reply = 32,
+    React = 64,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ReusedId {
-    is_warned: bool,
+    warned_uses: u8,
     recipients: Vec<[u8; 16]>,
 }
 
@@ -36,12 +47,12 @@ fn decode(key: &[u8], value: &[u8]) -> Option<(EntryId, ReusedId)> {
     let (device, counter) = key.strip_prefix(KEY_PREFIX)?.split_first_chunk()?;
     let id = EntryId { device: DeviceId(*device), counter: u64::from_be_bytes(counter.try_into().ok()?) };
     let (warned, recipients) = value.split_first()?;
-    Some((id, ReusedId { is_warned: *warned == 1, recipients: recipients.as_chunks().0.to_vec() }))
+    Some((id, ReusedId { warned_uses: *warned, recipients: recipients.as_chunks().0.to_vec() }))
 }
 
 fn record(id: EntryId, reused: Option<&ReusedId>) -> Record {
     let key = [KEY_PREFIX, id.device.as_bytes(), &id.counter.to_be_bytes()].concat();
-    let value = reused.map(|it| [&[u8::from(it.is_warned)], it.recipients.as_flattened()].concat().into());
+    let value = reused.map(|it| [&[it.warned_uses], it.recipients.as_flattened()].concat().into());
     Record { table: Table::Kept, key, value }
 }
 
@@ -63,7 +74,7 @@ impl MessageLog {
                 continue;
             }
             let reused = self.reused_ids.entry(id).or_default();
-            reused.is_warned = false;
+            reused.warned_uses = 0;
             reused.recipients.extend(recipient);
             reused.recipients.dedup();
             reused.recipients.truncate(RECIPIENTS_MAX);
@@ -71,11 +82,21 @@ impl MessageLog {
         }
     }
 
-    /// Returns whether this id has passed to another entry since the user last used it.
-    pub(crate) fn take_reuse_warning(&mut self, id: EntryId) -> bool {
-        let exists = self.kind(id).is_some();
-        let Some(reused) = self.reused_ids.get_mut(&id).filter(|it| exists && !it.is_warned) else { return false };
-        reused.is_warned = true;
+    /// Returns whether this id has passed to another entry since the user last used it in this way.
+    pub(crate) fn take_reuse_warning(&mut self, id: EntryId, id_use: IdUse) -> bool {
+        let is_ambiguous = match id_use {
+            // Only an answer to a whisper can do harm. `has_changed_readers` covers the whispers that are still known.
+            IdUse::Reply | IdUse::React => self.replacements(id).any(|it| self.may_be_retracted_whisper(it)),
+            _ => self.reused_ids.contains_key(&id) || self.replacements(id).next().is_some(),
+        };
+        if !is_ambiguous || self.kind(id).is_none() {
+            return false;
+        }
+        let reused = self.reused_ids.entry(id).or_default();
+        if reused.warned_uses & id_use as u8 != 0 {
+            return false;
+        }
+        reused.warned_uses |= id_use as u8;
         self.disk.put_record(record(id, Some(reused)));
         true
     }
@@ -83,10 +104,24 @@ impl MessageLog {
     /// Returns whether this id named a whisper, and now names an entry for other readers.
     pub(crate) fn has_changed_readers(&self, id: EntryId) -> bool {
         let remembered = self.reused_ids.get(&id).into_iter().flat_map(|it| it.recipients.iter().copied());
-        // The records are missing if the store was lost since, or an earlier release discarded the branch.
-        let replacements = self.chains.get(&id.device).into_iter().flat_map(|chain| chain.replacements_at(id.counter));
-        let replaced = replacements.filter_map(|counter| self.recipient_id(EntryId { counter, ..id }));
+        let replaced = self.replacements(id).filter_map(|it| self.recipient_id(it));
         remembered.chain(replaced).any(|to| Some(to) != self.recipient_id(id))
+    }
+
+    /// Returns the new ids of the entries that had this one. Unlike the records, they are known after the store was
+    /// lost, or an earlier release discarded the branch.
+    fn replacements(&self, id: EntryId) -> impl Iterator<Item = EntryId> {
+        let counters = self.chains.get(&id.device).into_iter().flat_map(move |chain| chain.replacements_at(id.counter));
+        counters.map(move |counter| EntryId { counter, ..id })
+    }
+
+    fn may_be_retracted_whisper(&self, replacement: EntryId) -> bool {
+        match self.kind(replacement) {
+            // What was retracted before the merge has an empty replacement.
+            Some(Kind::Later) => true,
+            Some(Kind::Whisper) => self.is_erased(replacement),
+            _ => false,
+        }
     }
 
     fn recipient_id(&self, id: EntryId) -> Option<[u8; 16]> {

@@ -7,6 +7,7 @@ use crate::api::output::{Refusal, Reply};
 use crate::api::stored_messages::StoredMessageCommand;
 use crate::entry::EntryId;
 use crate::live::EndReason;
+use crate::log::IdUse;
 use crate::peer::connections::{ConnectionContext, Connections};
 use crate::peer::conversation::Conversation;
 use crate::peer::sender::sender;
@@ -22,7 +23,7 @@ impl Peer {
     /// Passes a command to the part of the peer that handles it. `None` means that the reply comes later, for example
     /// once the entry is durable.
     fn execute_command(&mut self, id: CommandId, command: Command) -> Result<Option<Reply>, Refusal> {
-        if target_of(&command).is_some_and(|target| self.log.take_reuse_warning(target)) {
+        if target_of(&command).is_some_and(|(target, id_use)| self.log.take_reuse_warning(target, id_use)) {
             return Err(Refusal::NotFound(
                 "message any more: its author restored a backup, and the id now names another. Check it, and try again",
             ));
@@ -113,14 +114,17 @@ impl Peer {
     }
 }
 
-/// Returns the message that a command changes or publishes.
-fn target_of(command: &Command) -> Option<EntryId> {
-    match command {
-        Command::Edit(edit) => Some(edit.target),
-        Command::Retract(id) | Command::Kept(StoredMessageCommand::Save(id) | StoredMessageCommand::Enclose(id)) => {
-            Some(*id)
-        }
-        Command::Act(Action::Propose(Motion::Retract(pin) | Motion::Announce(pin))) => Some((*pin).into()),
-        _ => None,
-    }
+/// Returns the message that a command changes, copies or answers.
+fn target_of(command: &Command) -> Option<(EntryId, IdUse)> {
+    Some(match command {
+        Command::Say(text) => (text.reply_to?, IdUse::Reply),
+        Command::React(reaction) => (reaction.target, IdUse::React),
+        Command::Edit(edit) => (edit.target, IdUse::Edit),
+        Command::Retract(id) => (*id, IdUse::Retract),
+        Command::Kept(StoredMessageCommand::Save(id)) => (*id, IdUse::Save),
+        Command::Kept(StoredMessageCommand::Enclose(id)) => (*id, IdUse::Enclose),
+        Command::Act(Action::Propose(Motion::Retract(pin))) => ((*pin).into(), IdUse::Retract),
+        Command::Act(Action::Propose(Motion::Announce(pin))) => ((*pin).into(), IdUse::Announce),
+        _ => return None,
+    })
 }
