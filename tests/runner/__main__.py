@@ -24,7 +24,7 @@ def main() -> bool:
     rust = commands.add_parser("rust", help="run the Rust tests that `build` compiled")
     rust.add_argument("crates", nargs="*")
     rust.add_argument("--only", default="", help="a part of the tests' names")
-    rust.add_argument("--long", choices=["omit", "add"], help=f"what to do with the tests in {rust_tests.LONG}")
+    rust.add_argument("--omit-long", action="store_true", help=f"leave out the tests in {rust_tests.LONG}")
     arguments = parser.parse_args()
 
     processes.stop_children_on_signals()
@@ -33,7 +33,7 @@ def main() -> bool:
         return True
     if arguments.command == "rust":
         rust_tests.use_toolchain_libraries()
-        return rust_tests.run(rust_tests.select(rust_tests.find(), arguments.crates, arguments.only, arguments.long))
+        return rust_tests.run(rust_tests.select(rust_tests.find(), arguments.crates, arguments.only, arguments.omit_long))
     if arguments.command == "check":
         return check(arguments.base)
     names = " ".join(arguments.stages).replace(",", " ").split()

@@ -49,7 +49,7 @@ def plan(files: Sequence[str], crates: list[workspace.Crate]) -> tuple[list[Stag
         tested.add("rockpool-releases")
 
     # None stands for the command of `make test`.
-    commands: dict[str, str | None] = {"unit": f"scripts/test rust --long omit {' '.join(sorted(tested))}"}
+    commands: dict[str, str | None] = {"unit": f"scripts/test rust --omit-long {' '.join(sorted(tested))}"}
     if affected or changed("peer/desktop/"):
         commands |= {"format": None, "clippy": None}
     if libraries or changed("tests/api/", "scripts/api", "docs/reference/rust-api.md"):

@@ -57,10 +57,13 @@ TEST = [
         "simulator", "seeded simulations",
         simulate(KINDS, '"${SEEDS:-40}"'), 25, ("build",), "simulator",
     ),
-    Stage("unit", "Rust tests, from modules to real processes", "scripts/test rust --long omit", 18, ("build", "tools")),
+    Stage(
+        "unit", "Rust tests, from modules to real processes",
+        "scripts/test rust --omit-long", 13, ("build", "tools"), files_in_memory=True,
+    ),
     Stage(
         "browsers", "the pages in Chromium and Firefox",
-        browse(os.environ.get("ONLY", "").replace(",", " ").split() or [NOT_LONG]), 10, ("build", "tools"),
+        browse(os.environ.get("ONLY", "").replace(",", " ").split() or [NOT_LONG]), 8, ("build", "tools"), files_in_memory=True,
     ),
     Stage(
         "sqldiff", "generated SQL, compared with PostgreSQL",
@@ -82,6 +85,11 @@ TEST_ALL = [
     *(
         Stage(name, description, command, minutes, ("build",))
         for name, description, command, minutes in [
+            # New seeds come first: they are the likeliest to need a fix, which repeats all stages.
+            ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),
+            ("storm", "fault injection on real nodes", "make storm MINUTES=2", 3),
+            ("kills", "kills during real transfers", "make kills KILLS=50", 4),
+            ("sqldiff", "generated SQL from new seeds", "make sqldiff MINUTES=2", 3),
             ("demo", "the demo, on both stores", "make demo PROFILE=release; make demo PROFILE=release STORE=postgres", 3),
             ("upgrade", "a rolling upgrade from the last release, and back", "make upgrade", 15),
             ("store", "the services and stateless nodes on PostgreSQL", "make test-store", 15),
@@ -95,15 +103,11 @@ TEST_ALL = [
                 f"make web; scripts/lab {TOOLS}; ROCKPOOL_ALL_CASES=1 {browse([], OPTIMISED)}", 10,
             ),
             (
-                "unit", "end-to-end and compatibility tests on these programs; long tests; all cases of the sweeps",
+                "unit", "all Rust tests with all their cases, on a disk; the end-to-end ones on these programs",
                 f"scripts/prepare debug; scripts/test build; ROCKPOOL_BIN_DIR={OPTIMISED} ROCKPOOL_ALL_CASES=1 "
-                "scripts/test rust --long add rockpool-e2e rockpool-peer-core rockpool-releases rockpool-sql", 30,
+                "scripts/test rust", 30,
             ),
             ("simulator", "more seeds of each kind of simulation", simulate(KINDS, "200", OPTIMISED), 3),
-            ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),
-            ("storm", "fault injection on real nodes", "make storm MINUTES=2", 3),
-            ("kills", "kills during real transfers", "make kills KILLS=50", 4),
-            ("sqldiff", "generated SQL from new seeds", "make sqldiff MINUTES=2", 3),
             ("mutants", "planted bugs, which the simulator must find", "make mutants", 10),
             ("desktop", "the desktop app", "make desktop-test", 12),
             ("install", "the README's installation; packages from a new clone", "make install-test ONLY=readme,prebuilt", 4),
@@ -140,8 +144,9 @@ USED_ONLY_BY = {
     "tests/dist/": "install packages cargo-install",
     "tests/e2e/": "demo store nat interop clients unit storm kills",
     "tests/e2e/tests/": "store unit",
+    "tests/fuzz/": "unit",
     "tests/interop/": "interop",
-    "tests/repo/": "",
+    "tests/repo/": "unit",
     "tests/runner/": "unit",
     # A stage's own command is always compared.
     "tests/runner/plans.py": "",

@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Literal
 
 from . import processes, workspace
 from .processes import CARGO, CORES, TARGET, output_of
@@ -60,17 +59,15 @@ def find() -> list[Test]:
     return tests
 
 
-def select(tests: Sequence[Test], crate_names: Sequence[str], only: str, long: Literal["omit", "add"] | None) -> list[Test]:
-    """Those of these crates, or of all, whose names contain `only`. The long tests of all crates can be omitted or added."""
+def select(tests: Sequence[Test], crate_names: Sequence[str], only: str, omit_long: bool) -> list[Test]:
+    """Those of these crates, or of all, whose names contain `only`."""
     if unknown := set(crate_names) - set(known := [crate.name for crate in workspace.read_crates()]):
         raise SystemExit(f"There is no crate {', '.join(unknown)}. The crates are: {', '.join(known)}")
     long_names = read_long_names()
     if gone := long_names - set(map(str, tests)):
         raise SystemExit(f"{LONG} lists tests that do not exist: {', '.join(sorted(gone))}")
     chosen = {str(test) for test in tests if only in test.name and test.crate.name in (crate_names or known)}
-    if long == "add":
-        chosen |= long_names
-    if long == "omit" and chosen & long_names:
+    if omit_long and chosen & long_names:
         print(f"NOT CHECKED: {len(chosen & long_names)} long tests, which `make test-all` runs")
         chosen -= long_names
     if not chosen:

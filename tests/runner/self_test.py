@@ -66,13 +66,13 @@ class Runner(unittest.TestCase):
             self.assertEqual(result.status, status, name)
             self.assertIn(note, result.note)
 
-    def test_long_tests_are_omitted_or_added_and_must_exist(self):
+    def test_long_tests_are_omitted_and_must_exist(self):
         one, other = workspace.read_crates()[:2]
         tests = [rust_tests.Test(crate, "", name) for crate, name in [(one, "a"), (one, "b"), (other, "c"), (other, "d")]]
         self.enterContext(mock.patch.object(rust_tests, "LONG", self.folder / "long.txt"))
         rust_tests.LONG.write_text(f"\ufeff{one.name}\tb # why\r\n\r\n{other.name} c", encoding="utf-8")
-        for long, expected in [(None, "ab"), ("omit", "a"), ("add", "abc")]:
-            self.assertEqual([it.name for it in rust_tests.select(tests, [one.name], "", long)], list(expected))
+        for omit_long, expected in [(False, "ab"), (True, "a")]:
+            self.assertEqual([it.name for it in rust_tests.select(tests, [one.name], "", omit_long)], list(expected))
         with self.assertRaisesRegex(SystemExit, f"do not exist: {other.name} c"):
             rust_tests.select(tests[:2], [], "", "omit")
 

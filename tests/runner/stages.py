@@ -13,6 +13,8 @@ from . import processes
 
 PROGRESS_INTERVAL_S = 60
 FAILURE_LINES_MAX = 400
+MEMORY_FOLDER = "/dev/shm"
+MEMORY_FOLDER_BYTES_MIN = 6 << 30
 # Our tests' line with a reason, and the counts of Playwright and of our harnesses.
 SKIP = re.compile(r"^\s*(skipped: .*|(\d+ passed, \d+ failed, )?[1-9]\d* skipped)$", re.IGNORECASE | re.MULTILINE)
 COUNT = re.compile(r"(?:^\s*|ok\. |^\w+: )(\d+) passed")
@@ -33,6 +35,8 @@ class Stage:
     lane: str = "main"
     # Stages to wait for if they run at all, whatever their results.
     after: tuple[str, ...] = ()
+    # Keeps temporary files in memory where there is room. Syncing them to a disk takes a sixth of the tests' time.
+    files_in_memory: bool = False
 
 
 @dataclass(frozen=True)
@@ -114,6 +118,8 @@ def _run_stage(stage: Stage, log: Path) -> Result:
     priority = [] if stage.lane == "main" else ["nice", "-n", "19"]
     # A nested make must not inherit this one's STAGES, or print the folders that it enters.
     env = {name: value for name, value in os.environ.items() if name not in ("MAKEFLAGS", "MAKELEVEL", "MFLAGS")}
+    if stage.files_in_memory and _is_memory_folder_usable():
+        env.setdefault("TMPDIR", MEMORY_FOLDER)
     with log.open("wb") as output:
         status = processes.run([*priority, "bash", "-euo", "pipefail", "-c", stage.command], output, env)
     seconds = time.monotonic() - started
@@ -128,6 +134,13 @@ def _run_stage(stage: Stage, log: Path) -> Result:
             return Result("FAILED", seconds, f"CI allows no skips: {_last(skips)}")
         return Result("skipped", seconds, _last(skips))
     return Result("passed", seconds, note)
+
+
+def _is_memory_folder_usable() -> bool:
+    if not os.access(MEMORY_FOLDER, os.W_OK):
+        return False
+    mount = os.statvfs(MEMORY_FOLDER)
+    return mount.f_bavail * mount.f_frsize >= MEMORY_FOLDER_BYTES_MIN and not mount.f_flag & os.ST_NOEXEC
 
 
 def _lines(log: Path) -> list[str]:

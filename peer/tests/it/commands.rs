@@ -46,7 +46,7 @@ impl Device {
 
     async fn create_and_offer_file(&self, name: &str, bytes: usize) -> OfferView {
         let file = self.path().join(name);
-        std::fs::write(&file, (0..bytes).map(|at| (at % 251) as u8).collect::<Vec<_>>()).unwrap();
+        std::fs::write(&file, &Vec::from_iter(0..251).repeat(bytes.div_ceil(251))[..bytes]).unwrap();
         match self.send_request(Request::Send { paths: vec![file], portable: false }).await {
             Reply::Offered(offer) => offer,
             other => panic!("{other:?}"),

@@ -30,8 +30,12 @@ thread_local! {
 }
 
 impl Database {
+    fn empty() -> Database {
+        Database { store: MemoryStore::new(), caches: Caches::new(), cancel: Arc::default() }
+    }
+
     fn new() -> Database {
-        let mut database = Database { store: MemoryStore::new(), caches: Caches::new(), cancel: Arc::default() };
+        let mut database = Database::empty();
         for sql in statements_of_tests() {
             let lower = sql.to_lowercase();
             let makes = ["create ", "insert "].iter().any(|word| lower.starts_with(word));
@@ -188,9 +192,7 @@ mod tests {
 
     #[test]
     fn every_self_contained_seed_is_accepted() {
-        let mut database = Database::new();
-        // Detaches the timer, whose cancellation could fail a valid statement.
-        database.cancel = Arc::default();
+        let mut database = Database::empty();
         for sql in SELF_CONTAINED_SEEDS {
             database.store.rollback_to(Savepoint(0));
             database.run(sql).unwrap_or_else(|error| panic!("{sql}: {error:?}"));

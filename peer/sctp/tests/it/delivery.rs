@@ -47,7 +47,8 @@ fn check_delivery(sent: &[Message], got: &[Received]) {
 
 #[test]
 fn messages_survive_loss_reordering_duplication_and_corruption() {
-    for seed in 0..300 {
+    let seeds = if std::env::var_os("ROCKPOOL_ALL_CASES").is_some() { 300 } else { 60 };
+    for seed in 0..seeds {
         println!("seed {seed}");
         let mut rng = Rng::new(seed, "plan");
         let disguised = seed % 3 == 0;

@@ -15,6 +15,9 @@ use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+/// Their homes and backups are opened only with `ROCKPOOL_ALL_CASES`.
+const BUILDS_BETWEEN_RELEASES: [&str; 5] = ["1adc512", "1a32438", "693f308", "f594f69", "1906275"];
+
 fn repository_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
@@ -44,7 +47,9 @@ fn for_each_release(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
 fn for_each_release_with(archive: &str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
     let has_archive = |release: &Path| release.join(format!("{archive}.tar.gz")).exists();
     ensure!(release_folders()?.iter().any(|release| has_archive(release)), "no release has {archive}.tar.gz");
-    for_each_release(|release| if has_archive(release) { check(release) } else { Ok(()) })
+    let is_thorough = std::env::var_os("ROCKPOOL_ALL_CASES").is_some();
+    let is_chosen = |release: &Path| is_thorough || !BUILDS_BETWEEN_RELEASES.iter().any(|name| release.ends_with(name));
+    for_each_release(|release| if has_archive(release) && is_chosen(release) { check(release) } else { Ok(()) })
 }
 
 fn ensure_no_problems(problems: Vec<String>) -> Result<()> {
@@ -108,7 +113,7 @@ fn old_backups_restore_without_data_loss() -> Result<()> {
 
 #[test]
 fn old_device_homes_keep_identity_and_history_and_can_still_chat() -> Result<()> {
-    for_each_release(|release| {
+    for_each_release_with("devices", |release| {
         let folder = unpack(release, &["node", "devices"])?;
         let env = TestEnv::start(folder.path())?;
         let expected = recorded_device_output(release, false)?;
@@ -131,7 +136,7 @@ fn old_device_homes_keep_identity_and_history_and_can_still_chat() -> Result<()>
 
 #[test]
 fn old_offers_are_served_and_old_downloads_finish() -> Result<()> {
-    for_each_release(|release| {
+    for_each_release_with("devices", |release| {
         let folder = unpack(release, &["node", "devices"])?;
         HOMES.iter().try_for_each(|home| rewrite_stored_paths(folder.path(), home))?;
         let env = TestEnv::start(folder.path())?;
