@@ -83,7 +83,6 @@ mod tests {
 
     use super::*;
 
-    const SMOKE_TEST_SEEDS_MAX: usize = 1_000;
     const SMOKE_TEST_MUTATIONS: usize = 500;
 
     /// Whether any thread has panicked. The panic hook sets this flag, because a network listener survives a panic in
@@ -103,10 +102,8 @@ mod tests {
             valid.unwrap()
         };
         let seeds = (target.seeds)();
-        let is_thorough = std::env::var_os("ROCKPOOL_ALL_CASES").is_some();
-        let sample = seeds.iter().step_by(if is_thorough { 1 } else { seeds.len().div_ceil(SMOKE_TEST_SEEDS_MAX) });
-        let (tried, valid) = (sample.len(), sample.filter(|seed| run(seed)).count());
-        assert!(2 * valid > tried, "only {valid} of {tried} seeds are accepted");
+        let valid = seeds.iter().filter(|seed| run(seed)).count();
+        assert!(2 * valid > seeds.len(), "only {valid} of {} seeds are accepted", seeds.len());
         let found = Path::new(env!("CARGO_MANIFEST_DIR")).join("found").join(name);
         for file in fs::read_dir(found).into_iter().flatten() {
             run(&fs::read(file.unwrap().path()).unwrap());
