@@ -178,12 +178,13 @@ fn recycled_segments_do_not_resurrect_old_data() {
     let vote = LogBatch { group: GroupId(2), entries: Vec::new(), identity: 7.try_into().ok(), ..batch(1, 0) };
     models[1].apply_batch(&vote).unwrap();
     log.write(&[vote]).unwrap();
-    for index in 1..=60u64 {
+    for index in 1..=240u64 {
         let truncate_to = index.checked_sub(3).map(|cut| (LogIndex(cut), Term(1)));
         let batch = LogBatch { truncate_to, ..batch(index, 50_000) };
         models[0].apply_batch(&batch).unwrap();
         log.write(&[batch]).unwrap();
-        if index % 6 == 0 {
+        // Each reopening may interrupt the preallocator. The long last stretch makes the log wait for a new segment.
+        if (index <= 60 && index % 6 == 0) || index == 240 {
             drop(log);
             log = SegmentLog::open(folder.path()).unwrap();
             assert!(log.load().unwrap() == models, "after entry {index}");
