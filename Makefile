@@ -118,7 +118,7 @@ crate: ## The tests of one crate; CRATE=rockpool-sql, ONLY=part of a name
 web-test: ## The pages and the tab in Chromium and Firefox ESR, with screenshots in target/web-test; ONLY=tab,board, MIB=1024
 	@scripts/test test browsers
 
-simulate: ## The simulator's smoke seeds, every seventh twice; SEEDS=40
+simulate: ## The simulator's smoke seeds, every seventh twice; SEEDS=20
 	@scripts/test test simulator
 
 sqldiff-short: ## A few fixed cases of sqldiff

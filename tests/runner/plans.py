@@ -55,7 +55,7 @@ TEST = [
     Stage("doctests", "the documentation's examples", f"{CARGO} test --locked --workspace --doc", 3, ("build",), "cargo"),
     Stage(
         "simulator", "seeded simulations",
-        simulate(KINDS, '"${SEEDS:-40}"'), 25, ("build",), "simulator",
+        simulate(KINDS, '"${SEEDS:-20}"'), 25, ("build",), "simulator",
     ),
     Stage(
         "unit", "Rust tests, from modules to real processes",

@@ -74,7 +74,7 @@ class Runner(unittest.TestCase):
         for omit_long, expected in [(False, "ab"), (True, "a")]:
             self.assertEqual([it.name for it in rust_tests.select(tests, [one.name], "", omit_long)], list(expected))
         with self.assertRaisesRegex(SystemExit, f"do not exist: {other.name} c"):
-            rust_tests.select(tests[:2], [], "", "omit")
+            rust_tests.select(tests[:2], [], "", True)
 
     def test_progress_holds_only_for_the_same_content(self):
         self.enterContext(contextlib.chdir(self.folder))

@@ -132,7 +132,7 @@ test("a dropped folder has the root of the command line, and one that is given u
   });
 });
 
-test("pictures show, downloads are steered, and the map has the link @firefox", async ({ world }) => {
+test("pictures show, downloads are steered, and the map has the link @firefox-long", async ({ world }) => {
   const [ann, ben] = await world.pool("ann", "ben");
   mkdirSync(join(ann.folder, "Downloads"));
   const page = await world.pageOf(ann);

@@ -9,7 +9,7 @@ import { PASSWORD, expect, message, say, shot, test } from "./world";
 /** An unhurried person: keys and clicks after the keystroke-level model (Card, Moran and Newell, 1980), and 200 words a minute. */
 const SECONDS = { key: 0.28, click: 1.35 + 1.1 + 0.4, word: 0.3 };
 
-test("from https://NODE/ to a first message in under two minutes @firefox", async ({ world }) => {
+test("from https://NODE/ to a first message in under two minutes @firefox-long", async ({ world }) => {
   const [cert, key] = ["cert.pem", "key.pem"].map((name) => join(world.folder, name));
   const request =
     "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=node -addext subjectAltName=IP:127.0.0.1";

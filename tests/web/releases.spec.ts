@@ -16,8 +16,11 @@ if (!withTab.length) throw new Error(`no release in ${RELEASES} has a tab`);
 
 const readJson = (path: string): unknown => JSON.parse(readFileSync(path, "utf8"));
 
+const BUILDS_BETWEEN_RELEASES = ["1adc512", "1a32438", "693f308", "f594f69", "1906275"];
+
 for (const release of withTab) {
-  test(`the tab of ${release} keeps its identity, history and downloads`, async ({ world }) => {
+  const tag = BUILDS_BETWEEN_RELEASES.includes(release) ? ["@long"] : [];
+  test(`the tab of ${release} keeps its identity, history and downloads`, { tag }, async ({ world }) => {
     const expected = readJson(join(RELEASES, release, "tab.json")) as TabAnswers;
     const archive = join(RELEASES, release, "tab.tar.gz");
     execFileSync("tar", ["--no-same-owner", "--warning=no-timestamp", "-xpzf", archive, "-C", world.folder]);

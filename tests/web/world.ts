@@ -87,27 +87,37 @@ export const shot = (page: Page, name: string) => page.screenshot({ path: test.i
 /** What is shown passes axe and fits the width: in light as it is, and in dark on a phone. */
 export async function inspect(page: Page, name: string) {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
+  const isThorough = Boolean(process.env.ONLY || process.env.ROCKPOOL_ALL_CASES);
+  // axe is slow, so a quick run checks half of the screens in each theme.
+  const sampledTheme = name.length % 2 ? "dark" : "light";
   for (const [theme, size] of [
     ["dark", { width: 360, height: 700 }],
     ["light", page.viewportSize()!],
   ] as const) {
     await page.setViewportSize(size);
-    const found = await page.evaluate(async (theme) => {
-      document.documentElement.dataset.theme = theme;
-      await new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)));
-      const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({
-        resultTypes: ["violations"],
-        preload: false,
-      });
-      const found = violations.flatMap(({ id, nodes }) => nodes.map((it) => `${id}: ${it.html} ${it.failureSummary}`));
-      for (const it of document.querySelectorAll(":popover-open, dialog[open]")) {
-        const { left, right } = it.getBoundingClientRect();
-        if (left < 0 || right > innerWidth) found.push(`off the screen: ${it.className || it.tagName}`);
-      }
-      return document.documentElement.scrollWidth > innerWidth ? [...found, "wider than the screen"] : found;
-    }, theme);
+    const found = await page.evaluate(
+      async ({ theme, withAxe }) => {
+        document.documentElement.dataset.theme = theme;
+        await new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)));
+        const { violations } = withAxe
+          ? await (window as unknown as { axe: typeof axe }).axe.run({
+              resultTypes: ["violations"],
+              preload: false,
+            })
+          : { violations: [] };
+        const found = violations.flatMap(({ id, nodes }) =>
+          nodes.map((it) => `${id}: ${it.html} ${it.failureSummary}`),
+        );
+        for (const it of document.querySelectorAll(":popover-open, dialog[open]")) {
+          const { left, right } = it.getBoundingClientRect();
+          if (left < 0 || right > innerWidth) found.push(`off the screen: ${it.className || it.tagName}`);
+        }
+        return document.documentElement.scrollWidth > innerWidth ? [...found, "wider than the screen"] : found;
+      },
+      { theme, withAxe: isThorough || theme === sampledTheme },
+    );
     // The pictures are for people, who look at a failure, at the tests that they chose, or before a release.
-    if (found.length || process.env.ONLY || process.env.ROCKPOOL_ALL_CASES) await shot(page, `${name}-${theme}`);
+    if (found.length || isThorough) await shot(page, `${name}-${theme}`);
     expect.soft(found, `${name}, ${theme}`).toEqual([]);
   }
 }

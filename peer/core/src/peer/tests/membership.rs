@@ -9,6 +9,15 @@ use crate::*;
 /// A membership update may arrive late or never, so an unknown author's entry triggers a request for the member list.
 #[test]
 fn unknown_author_triggers_member_list_request() {
+    check_member_list_requests(3);
+}
+
+#[test]
+fn invented_authors_cause_few_member_list_requests_in_a_day() {
+    check_member_list_requests(24);
+}
+
+fn check_member_list_requests(hours: u64) {
     let mut world = World::new(20, &[1, 2, 3]);
     world.unannounced_member = Some((0, 2));
     (0..3).for_each(|node| world.start(node));
@@ -22,7 +31,7 @@ fn unknown_author_triggers_member_list_request() {
     // retried with the same id.
     world.signal_loss = 1.0;
     let (liar, claims) = (world.nodes[1].id, |n: u64| vec![(DeviceId([n as u8; 16]), n)]);
-    for n in 0..24 * 60 {
+    for n in 0..hours * 60 {
         if n == 60 {
             world.signal_loss = 0.0;
         }
