@@ -44,12 +44,12 @@ pub(crate) async fn run(home: Option<&Path>) -> Result<(), Error> {
             eprintln!("bot: ignoring {}: it is a repeat, or older than this run by its author's clock", message.id);
             continue;
         }
-        answered.push_front(command);
-        answered.truncate(REMEMBERED_MAX);
-        // One failure is no reason to stop: the author may have retracted the message meanwhile.
-        if let Err(error) = client.reply(message, &answer).await {
-            eprintln!("bot: cannot answer {}: {error}", message.id);
+        match client.reply(message, &answer).await {
+            Ok(_) => answered.push_front(command),
+            // No reason to stop: the message may have been retracted meanwhile, or may come again under a new id.
+            Err(error) => eprintln!("bot: cannot answer {}: {error}", message.id),
         }
+        answered.truncate(REMEMBERED_MAX);
     }
     Ok(())
 }

@@ -25,7 +25,7 @@ impl Peer {
     fn execute_command(&mut self, id: CommandId, command: Command) -> Result<Option<Reply>, Refusal> {
         if target_of(&command).is_some_and(|(target, id_use)| self.log.take_reuse_warning(target, id_use)) {
             return Err(Refusal::NotFound(
-                "message any more: its author restored a backup, and the id now names another. Check it, and try again",
+                "message any more: its author restored a backup, and the id now names another. Look it up again",
             ));
         }
         let (later, done) = (|()| None, |()| Some(Reply::Done));
