@@ -124,6 +124,16 @@ impl Round {
     fn destination(&self, receiver: usize) -> PathBuf {
         self.folder.join(NAMES[receiver])
     }
+
+    fn wait_for_files(&mut self, receiver: usize) -> Result<()> {
+        let get = self.gets.get_mut(&receiver).context("a receiver has a command")?;
+        if !get.wait(ROUND_TIME)?.success() {
+            return Err(get.error_with_log("failed"));
+        }
+        let (name, found) = (NAMES[receiver], files::fingerprints(&self.destination(receiver))?);
+        ensure!(found == self.expected, "{name} has finished with {:?}", found.keys());
+        Ok(())
+    }
 }
 
 impl Campaign {
@@ -154,12 +164,15 @@ impl Campaign {
             self.kill_at(&mut round, permille)?;
         }
         for receiver in Vec::from_iter(round.gets.keys().copied()) {
-            let get = round.gets.get_mut(&receiver).context("a receiver has a command")?;
-            if !get.wait(ROUND_TIME)?.success() {
-                return Err(get.error_with_log("failed"));
+            round.wait_for_files(receiver)?;
+            // A random kill rarely falls between a download's end and the answer to its command.
+            if number == 1 {
+                self.check_no_blame(receiver)?;
+                self.open[receiver].process.kill9()?;
+                self.open[receiver] = self.devices[receiver].open(POOL)?;
+                self.get(&mut round, receiver)?;
+                round.wait_for_files(receiver)?;
             }
-            let (name, found) = (NAMES[receiver], files::fingerprints(&round.destination(receiver))?);
-            ensure!(found == round.expected, "{name} has finished with {:?}", found.keys());
             self.devices[receiver].must(&["downloads", "delete", &round.id, "--yes"])?;
         }
         (0..NAMES.len()).try_for_each(|device| self.check_no_blame(device))?;

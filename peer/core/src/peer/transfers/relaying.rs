@@ -144,7 +144,7 @@ impl Relaying {
         if !relayed.route.is_empty() {
             ctx.transfer.sender.send(client, Frame::RelayRoute { offer: id, path: relayed.route.clone() });
         }
-        if relays_max > 1 && !relayed.has_working_seeder() {
+        if relays_max > 1 && (!relayed.has_working_seeder() || relayed.route.last() == Some(&client)) {
             ctx.downloads.routes.ask(ctx.transfer, id, relays_max - 1);
         }
     }
@@ -242,7 +242,13 @@ impl Relayed {
         }
     }
 
-    fn set_upstreams(&mut self, ctx: &TransferContext<'_>, downloads: &mut Downloads, upstreams: Upstreams) {
+    fn set_upstreams(&mut self, ctx: &TransferContext<'_>, downloads: &mut Downloads, mut upstreams: Upstreams) {
+        // A seeder is a client too while it downloads its content again, and cannot use a route that leads back to it.
+        let ends_at_client =
+            |first: &DeviceId, path: &[DeviceId]| self.clients.contains_key(path.last().unwrap_or(first));
+        if !upstreams.iter().all(|(first, path)| ends_at_client(first, path)) {
+            upstreams.retain(|first, path| !ends_at_client(first, path));
+        }
         match &mut self.stage {
             Stage::Waiting => {}
             Stage::Relaying(relay) => relay.set_upstreams(ctx.now, upstreams),
@@ -310,4 +316,53 @@ fn execute_actions(ctx: &mut RelayContext<'_, '_>, relay: &mut Relay) -> bool {
         }
     }
     has_actions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::entry::Body;
+    use crate::peer::test_fixture::{BOB, CID, Fixture, device, offered_folder, written_by};
+
+    /// Returns what a relay sends for a repeated request of `client`, while `seeders` announce the content.
+    fn answer_to(client: u8, seeders: &[u8]) -> Vec<Frame> {
+        let (mut f, mut relaying, (offer, manifest)) = (Fixture::new(), Relaying::default(), offered_folder("docs"));
+        let (seeding, downloads, jobs) = (&mut Seeding::default(), &mut Downloads::default(), &mut VecDeque::new());
+        let entry = written_by(BOB, [Body::FileOffer(offer)]).remove(0);
+        f.log.insert(f.membership.directory(), (*entry).clone(), f.now.wall_ms);
+        f.link(BOB);
+        f.link(CID);
+        let mut queue = f.write_queue();
+        let transfer = &mut f.transfer_context(&mut queue);
+        for seeder in seeders {
+            downloads.handle_announcement(transfer, device(*seeder), &[manifest.root()], &[]);
+        }
+        for relays_max in [1, 2] {
+            let ctx = RelayContext { transfer, seeding, downloads, jobs };
+            relaying.handle_request(ctx, device(client), entry.id, relays_max);
+            for seeder in seeders {
+                let page = (manifest.root(), 0, &manifest.encoded()[..]);
+                relaying.handle_manifest_page(transfer.now, device(*seeder), page, downloads.counters_mut());
+            }
+            relaying.flush(RelayContext { transfer, seeding, downloads, jobs });
+        }
+        f.frames()
+    }
+
+    #[test]
+    fn client_that_also_seeds_gets_a_route_to_another_seeder() {
+        for (client, other) in [(BOB, CID), (CID, BOB)] {
+            let frames = answer_to(client, &[BOB, CID]);
+            assert!(
+                matches!(frames.last(), Some(Frame::RelayRoute { path, .. }) if *path == [device(other)]),
+                "{frames:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn request_of_a_client_that_also_seeds_is_passed_on() {
+        let frames = answer_to(CID, &[CID]);
+        assert!(frames.iter().any(|frame| matches!(frame, Frame::RelayRequest { relays_max: 1, .. })), "{frames:?}");
+    }
 }
