@@ -1,11 +1,13 @@
 //! Tests the migration of a store captured from the first release, interrupting it repeatedly between commits.
 
-use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
+use std::sync::atomic::{AtomicI32, Ordering};
 
+use futures::future::BoxFuture;
 use rockpool_database::database::{Database, SystemEnvironment};
+use rockpool_metadata::database::{Backend, DbError, Environment, Work};
 use rockpool_metadata::meta::schema;
+use rockpool_proto::ClusterVersion;
 use rockpool_runtime::{Engine, EngineOptions, NodeId};
 use rockpool_sql::{Caches, Store};
 
@@ -19,24 +21,46 @@ fn database_with_cold_caches(engine: &Engine) -> Database {
     Database::new(engine.clone(), Caches::default(), Arc::new(SystemEnvironment))
 }
 
-/// Runs the migration, and interrupts it once `commits` commits were seen. Two commits in quick succession count as
-/// one. Returns true if the migration finished before being interrupted.
-async fn migrate_for_commits(database: &Database, mut commits: usize) -> bool {
-    let last_commit = || database.begin_stale().unwrap().read_timestamp();
-    let mut before = last_commit();
-    let mut migration = pin!(async {
-        migrate(database).await?;
-        schema::migrate(database).await
-    });
-    std::future::poll_fn(|context| {
-        let now = last_commit();
-        commits -= usize::from(std::mem::replace(&mut before, now) != now);
-        match commits {
-            0 => Poll::Ready(false),
-            _ => migration.as_mut().poll(context).map(|result| result.map(|()| true).unwrap()),
-        }
-    })
-    .await
+const STOPPED: &str = "the node has stopped";
+
+/// A database whose node stops after a number of transactions.
+struct Stopping {
+    database: Database,
+    transactions_left: AtomicI32,
+}
+
+impl Stopping {
+    async fn unless_stopped(&self, run: BoxFuture<'_, Result<(), DbError>>) -> Result<(), DbError> {
+        let is_running = self.transactions_left.fetch_sub(1, Ordering::Relaxed) > 0;
+        if is_running { run.await } else { Err(DbError::Fatal(STOPPED.into())) }
+    }
+}
+
+impl Backend for Stopping {
+    fn environment(&self) -> &Arc<dyn Environment> {
+        Backend::environment(&self.database)
+    }
+
+    fn run_transaction<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>> {
+        Box::pin(self.unless_stopped(Backend::run_transaction(&self.database, work)))
+    }
+
+    fn has_cluster_version(&self, version: ClusterVersion) -> bool {
+        Backend::has_cluster_version(&self.database, version)
+    }
+
+    fn change_schema<'a>(&'a self, sql: &'a str) -> BoxFuture<'a, Result<(), DbError>> {
+        Box::pin(self.unless_stopped(Backend::change_schema(&self.database, sql)))
+    }
+}
+
+/// Migrates the catalog, and then the tables for at most this many transactions. Returns whether that was enough.
+async fn migrate_for(database: Database, transactions: i32) -> bool {
+    migrate(&database).await.unwrap();
+    match schema::migrate(&Stopping { database, transactions_left: transactions.into() }).await {
+        Err(DbError::Fatal(reason)) if reason == STOPPED => false,
+        result => result.map(|()| true).unwrap(),
+    }
 }
 
 async fn query_count(database: &Database, sql: &'static str) -> i64 {
@@ -57,14 +81,13 @@ async fn the_migration_resumes_after_interruptions_and_loses_nothing() {
     assert!(is_catalog_outdated(&database).await.unwrap());
 
     let mut interruptions = 0;
-    // Every restart of the migration first commits its `CREATE ... IF NOT EXISTS`, so it takes two commits to advance
-    // by one migration step. The additional tables take another, so later attempts get more.
-    while !migrate_for_commits(&database_with_cold_caches(&engine), 1 + interruptions % 2 + interruptions / 20).await {
+    // A restart checks each finished step in a transaction, so each attempt gets one step further.
+    while !migrate_for(database_with_cold_caches(&engine), interruptions).await {
         interruptions += 1;
         assert!(interruptions < 100, "the migration makes no progress");
         assert_eq!(query_count(&database_with_cold_caches(&engine), "SELECT count(*) FROM meta.members").await, 2);
     }
-    assert!(interruptions >= 5, "{interruptions}");
+    assert!(i64::from(interruptions) > schema::VERSION as i64, "{interruptions}");
 
     assert!(!is_catalog_outdated(&database).await.unwrap());
     for (sql, expected) in [
