@@ -78,6 +78,12 @@ fn history_contains_secret(device: &Device) -> Result<bool> {
 
 /// Opens the pool on all devices, so that each joins the MLS group, then stops them.
 fn join_group_on_all(people: [&Device; 3]) -> Result<()> {
+    // A device that is alone must join before it can write. Among others it may get the key over a link first.
+    for person in people {
+        let mut open = person.open(POOL)?;
+        person.must(&["say", "alone"])?;
+        open.process.terminate(DEADLINE)?;
+    }
     let mut open = people.iter().map(|person| person.open(POOL)).collect::<Result<Vec<_>>>()?;
     for person in people {
         person.must(&["say", &person.name])?;
