@@ -231,7 +231,13 @@ async fn follow_in_lines(context: &Context, pool: &KnownPool) -> Result<(), ApiE
     let (events, mut requests) = LocalClient::connect(&context.home).await?.split();
     requests.send(Request::Subscribe).await?;
     let chat = !context.json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    if chat { line_mode::run_chat(context, pool, events, requests).await } else { print_events(context, events).await }
+    if chat {
+        return line_mode::run_chat(context, pool, events, requests).await;
+    }
+    if !context.json {
+        note!("Input is not sent: the chat needs a terminal. To send piped text, use: rockpool say -");
+    }
+    print_events(context, events).await
 }
 
 async fn print_events(context: &Context, mut events: ReplyReader) -> Result<(), ApiError> {

@@ -45,6 +45,15 @@ impl TestDevice {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn open_in_a_pipeline_says_that_it_sends_no_input() {
+    let hub = Hub::start().await;
+    let ann = TestDevice::open(&hub, "ann").await;
+    for script in [format!("echo hello | {OPEN_POOL_COMMAND}"), format!("{OPEN_POOL_COMMAND} | cat")] {
+        ann.run_in_terminal(&script).wait_for_text(&["Input is not sent"]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn full_screen_chat_tracks_messages_edits_and_scrolling() {
     let hub = Hub::start().await;
     let (ann, bob) = (TestDevice::open(&hub, "ann").await, TestDevice::open(&hub, "bob").await);
