@@ -48,6 +48,11 @@ fn store_seeds_commit_staged_transactions_under_faults() {
 }
 
 #[test]
+fn a_confirmed_read_may_be_answered_after_the_next_membership_change() {
+    assert_eq!(run(1_798_516_322_014, Settings::default()).failure, None);
+}
+
+#[test]
 fn pool_seeds_pass_deterministically() {
     let transactions = pass_and_repeat(Kind::Pool, 1..=6);
     assert!(transactions > 500, "the seeds did next to nothing: {transactions} transactions");

@@ -159,6 +159,9 @@ impl Invariants {
             ensure!(!premature, "covered leases: {node} has one before its term or a membership change is committed");
             reads.check_lease(host, &status, lease)?;
             leases.check_status(node, host.drifted_now(now).time, &status, lease)?;
+            if let Some(before) = consensus.status(node) {
+                reads.record_status(node, before, &status);
+            }
             consensus.check_status(hosts, node, status)?;
             reads.check_leases_are_fresh(hosts, now, consensus.log_model.newest_state().last_commit)?;
         }
@@ -185,7 +188,7 @@ impl Invariants {
         let answers = raft.kind() == RaftMessageType::ReadIndex && !raft.read_index_context().is_empty();
         if answers && !(has_leases && reads.is_of_term(raft)) {
             let mut views = consensus.status(node).into_iter().chain([status]);
-            let confirmed = views.any(|status| reads.is_leadership_confirmed(node, status, to, raft));
+            let confirmed = views.any(|status| reads.is_leadership_confirmed(node, status, raft));
             ensure!(
                 confirmed,
                 "confirmed reads: {node} answers {to} without a majority's confirmation in term {}",

@@ -11,20 +11,37 @@ use rockpool_engine::{GroupStatus, LogIndex, NodeId, ReadLease, Role, Time, Time
 use std::collections::{BTreeMap, BTreeSet};
 
 struct ReadIndexRequest {
+    asker: NodeId,
     term: u64,
     /// The highest commit index on any node when the ReadIndex request was sent.
     committed: LogIndex,
     /// When the ReadIndex request first reached the leader, as a message sequence number.
     arrived: Option<u64>,
+    /// The terms that a majority of an earlier membership confirmed for this request.
+    confirmed_terms: BTreeSet<u64>,
 }
+
+impl ReadIndexRequest {
+    /// Returns whether a majority confirmed the leader's term after this request arrived. A requester in that term
+    /// counts as confirming.
+    fn is_confirmed(&self, responses: &HeartbeatResponses, leader: NodeId, term: u64, status: &GroupStatus) -> bool {
+        is_majority(status, &|voter| {
+            voter == leader
+                || (voter, self.term) == (self.asker, term)
+                || responses.get(&(leader, voter, term)).copied() > self.arrived
+        })
+    }
+}
+
+/// The sequence number of the last heartbeat response, by leader, follower and term.
+type HeartbeatResponses = BTreeMap<(NodeId, NodeId, u64), u64>;
 
 /// The observed read indexes and leases of one group.
 #[derive(Default)]
 pub(super) struct Reads {
     questions: BTreeMap<Bytes, ReadIndexRequest>,
     arrivals: u64,
-    /// The sequence number of the last heartbeat response, by leader, follower and term.
-    confirmed: BTreeMap<(NodeId, NodeId, u64), u64>,
+    confirmed: HeartbeatResponses,
     /// The term and expiry of each node's promise not to vote for another leader.
     promises: BTreeMap<NodeId, (u64, Time)>,
     /// When each node last received a heartbeat of each term.
@@ -60,9 +77,9 @@ impl Reads {
         let (node, term) = (host.id, raft.term);
         match raft.kind() {
             RaftMessageType::ReadIndexRequest => {
-                let before = self
-                    .questions
-                    .insert(raft.read_index_context(), ReadIndexRequest { term, committed, arrived: None });
+                let question =
+                    ReadIndexRequest { asker: node, term, committed, arrived: None, confirmed_terms: BTreeSet::new() };
+                let before = self.questions.insert(raft.read_index_context(), question);
                 ensure!(before.is_none(), "confirmed reads: {node} reuses a ReadIndex context");
             }
             RaftMessageType::ReadIndex => {
@@ -126,20 +143,25 @@ impl Reads {
         self.questions.get(&answer.read_index_context()).is_some_and(|question| question.term == answer.term)
     }
 
-    /// Returns whether a majority confirmed the leader's term after a ReadIndex request arrived. A requester in that
-    /// term counts as confirming.
-    pub(super) fn is_leadership_confirmed(
-        &self,
-        leader: NodeId,
-        status: &GroupStatus,
-        asker: NodeId,
-        answer: &RaftMessage,
-    ) -> bool {
-        let Some(question) = self.questions.get(&answer.read_index_context()) else { return false };
-        is_majority(status, &|voter| {
-            voter == leader
-                || (voter, question.term) == (asker, answer.term)
-                || self.confirmed.get(&(leader, voter, answer.term)).copied() > question.arrived
+    /// Keeps what a leader's old membership has confirmed. An answer to a leaving voter waits for the leader's disk, so
+    /// it may go out after the next membership change.
+    pub(super) fn record_status(&mut self, node: NodeId, before: &GroupStatus, after: &GroupStatus) {
+        let is_unchanged = before.voters == after.voters && before.voters_outgoing == after.voters_outgoing;
+        if before.role != Role::Leader || is_unchanged {
+            return;
+        }
+        for question in self.questions.values_mut().filter(|question| question.arrived.is_some()) {
+            if question.is_confirmed(&self.confirmed, node, before.term.0, before) {
+                question.confirmed_terms.insert(before.term.0);
+            }
+        }
+    }
+
+    /// Returns whether a majority confirmed the term of a ReadIndex response.
+    pub(super) fn is_leadership_confirmed(&self, leader: NodeId, status: &GroupStatus, answer: &RaftMessage) -> bool {
+        self.questions.get(&answer.read_index_context()).is_some_and(|question| {
+            question.confirmed_terms.contains(&answer.term)
+                || question.is_confirmed(&self.confirmed, leader, answer.term, status)
         })
     }
 }
