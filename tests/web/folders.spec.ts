@@ -83,7 +83,8 @@ test("picked files arrive, the sender sees it, and a new version updates them", 
 
   const { id } = (await ann.run("send", writeFolder(trip, { "a [1].jpg": "edited" }))) as { id: string };
   await ben.daemon!.says(new RegExp(id));
-  await expect(card(page, "Shared files", "trip")).toHaveCount(1);
+  // The page shows the old version alone, then both, then the new one alone.
+  await expect(card(page, "Shared files", "trip")).toHaveText([/9\sB/]);
   await expect(button(page, "Download trip")).toBeVisible();
   await button(page, "Contents of trip").click();
   await page.getByLabel("Update my earlier download").check();
