@@ -5,6 +5,7 @@ import os
 import sys
 import time
 from collections.abc import Mapping
+from pathlib import Path
 
 from . import changes, plans, processes, rust_tests, stages, workspace
 from .resume import Progress
@@ -73,11 +74,12 @@ def test_all(names: list[str]) -> bool:
     print(f"{len(chosen)} of {len(plans.TEST_ALL)} stages to run, which may take {minutes} minutes on two cores. Logs: {logs}")
     print("Stages that have passed on the same sources run again only if STAGES= names them.")
     results = stages.run(chosen, logs, progress.record)
-    return report({stage.name: Result("not run") for stage in plans.TEST_ALL} | progress.results | results, results)
+    return report({stage.name: Result("not run") for stage in plans.TEST_ALL} | progress.results | results, results, logs)
 
 
-def report(shown: Mapping[str, Result], this_run: Mapping[str, Result]) -> bool:
+def report(shown: Mapping[str, Result], this_run: Mapping[str, Result], logs: Path = LOGS) -> bool:
     stages.print_table(shown, time.monotonic() - STARTED)
+    stages.print_failures(this_run, logs)
     return all(result.status != "FAILED" for result in this_run.values())
 
 

@@ -1,6 +1,7 @@
 """Tests of the runner: above all, that it cannot report a failure or a skip as a pass."""
 
 import contextlib
+import io
 import subprocess
 import tempfile
 import unittest
@@ -36,6 +37,12 @@ class Runner(unittest.TestCase):
             Stage("d", "", "echo '3 passed, 0 failed, 0 skipped'", 1, after=("a", "absent")),
         )
         self.assertEqual(found, ["FAILED", "not run", "not run", "passed"])
+
+    def test_a_failed_test_is_named_again_at_the_end(self):
+        results = stages.run([Stage("a", "", "echo '  1) [firefox] chat'; seq 500; false", 1)], self.folder)
+        with contextlib.redirect_stdout(io.StringIO()) as printed:
+            stages.print_failures(results, self.folder)
+        self.assertEqual(printed.getvalue(), "a: 1) [firefox] chat\n")
 
     def test_lanes_run_side_by_side(self):
         subprocess.run(["mkfifo", self.folder / "pipe"], check=True)

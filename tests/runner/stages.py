@@ -13,10 +13,12 @@ from . import processes
 
 PROGRESS_INTERVAL_S = 60
 FAILURE_LINES_MAX = 400
+FAILURES_NAMED_MAX = 6
 MEMORY_FOLDER = "/dev/shm"
 MEMORY_FOLDER_BYTES_MIN = 6 << 30
 # Our tests' line with a reason, and the counts of Playwright and of our harnesses.
 SKIP = re.compile(r"^\s*(skipped: .*|(\d+ passed, \d+ failed, )?[1-9]\d* skipped)$", re.IGNORECASE | re.MULTILINE)
+FAILURE = re.compile(r"\s*(\d+\) \[|[Ee]rror\b|again: |seed \d+ FAILED|thread .* panicked)")
 COUNT = re.compile(r"(?:^\s*|ok\. |^\w+: )(\d+) passed")
 
 Status = Literal["passed", "FAILED", "skipped", "not run"]
@@ -107,6 +109,14 @@ def print_table(results: Mapping[str, Result], seconds: float) -> None:
     print(f"{'elapsed':<{width}}  {'':<7}  {format_duration(seconds):>6}")
     count = [result.status for result in results.values()].count
     print(f"stages: {count('passed')} passed, {count('FAILED')} failed, {count('skipped') + count('not run')} skipped")
+
+
+def print_failures(results: Mapping[str, Result], logs: Path) -> None:
+    """Names what failed once more, since a CI service may show only the end of the output."""
+    for name, result in results.items():
+        if result.status == "FAILED":
+            for line in [line for line in _lines(logs / f"{name}.log") if FAILURE.match(line)][:FAILURES_NAMED_MAX]:
+                print(f"{name}: {line.strip()[:300]}")
 
 
 def format_duration(seconds: float) -> str:
