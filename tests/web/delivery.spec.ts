@@ -2,7 +2,7 @@
 
 import type { Page } from "@playwright/test";
 import { isIn } from "./steps";
-import { expect, inspect, message, say, test } from "./world";
+import { expect, inspect, message, openSection, say, test } from "./world";
 
 const mark = (page: Page, words: string) => message(page, words).getByRole("img");
 const composer = (page: Page) => page.getByRole("textbox", { name: "Message", exact: true });
@@ -33,11 +33,11 @@ test("a message shows how far it has come, and leaving with an undelivered one a
   await composer(bobs).press("Enter");
   await expect(page.getByText("Bob is typing")).toBeHidden();
 
-  await bobs.getByRole("link", { name: "Account" }).click();
+  await openSection(bobs.getByRole("link", { name: "Account" }));
   await bobs.getByRole("checkbox", { name: "Tell others when I have read" }).uncheck();
   await expect.poll(() => bob.run("privacy")).toEqual({ read_marks: false, typing: true });
   await inspect(bobs, "privacy");
-  await bobs.getByRole("link", { name: "Talk" }).click();
+  await openSection(bobs.getByRole("link", { name: "Talk" }));
   await say(page, "Take the bus");
   await expect(message(bobs, "Take the bus")).toBeVisible();
   await say(page, "It leaves at six");

@@ -4,7 +4,7 @@ import type { Page } from "@playwright/test";
 import { isCached } from "./phones";
 import { button, isIn, press, shown, submit } from "./steps";
 import { serve } from "./tabs";
-import { PASSWORD, expect, inspect, message, test } from "./world";
+import { PASSWORD, expect, inspect, message, openSection, test } from "./world";
 
 const ARABIC = { locale: "ar-EG" };
 
@@ -13,7 +13,8 @@ async function isLaidOut(page: Page, lang: string, dir: string) {
   await expect(page.locator("html")).toHaveAttribute("dir", dir);
 }
 
-const goTo = (page: Page, name: string) => page.locator("#sidebar").getByRole("link", { name, exact: true }).click();
+const goTo = (page: Page, name: string) =>
+  openSection(page.locator("#sidebar").getByRole("link", { name, exact: true }));
 
 test("an Arabic browser gets Arabic from right to left, also offline, and can switch to English", async ({ world }) => {
   const page = await world.visit(await serve(world), ARABIC);

@@ -8,7 +8,7 @@ import { PHONE, bottomBar, isCached, launchPhone, more, notifications, openPage,
 import { Node } from "./programs";
 import { askToLink, button, createPool, isIn, press, signUp, visitAsGuest } from "./steps";
 import { digest, generate, guestLink, serve, share } from "./tabs";
-import { PASSWORD, expect, inspect, message, shot, test } from "./world";
+import { PASSWORD, expect, inspect, message, openSection, shot, test } from "./world";
 
 const BUILT_TAB = join(process.env.ROCKPOOL_PAGES_DIR ?? ".build/pages", "tab");
 
@@ -160,7 +160,7 @@ test("a phone has a bottom bar, Back closes what is open, Enter makes a line, an
     const where = page.getByRole("heading", { level: 1 });
     const back = () => page.evaluate(() => history.back());
     await ann.run("send", await generate(join(world.folder, "tide.bin"), 1));
-    await bottomBar(page).getByRole("link", { name: "Files" }).click();
+    await openSection(bottomBar(page).getByRole("link", { name: "Files" }));
     await press(page, "More");
     await inspect(page, "drawer");
     await back();
@@ -178,7 +178,7 @@ test("a phone has a bottom bar, Back closes what is open, Enter makes a line, an
   });
 
   await test.step("a download is in its offer's card, and a toast covers nothing", async () => {
-    await bottomBar(page).getByRole("link", { name: "Files" }).click();
+    await openSection(bottomBar(page).getByRole("link", { name: "Files" }));
     await press(page, "Download tide.bin");
     await expect(card(page, "tide.bin")).toContainText("Finished");
     const gaps = () =>

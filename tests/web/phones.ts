@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { type BrowserContext, type Page, chromium } from "@playwright/test";
-import { type World, expect, test } from "./world";
+import { expect, openSection, test, type World } from "./world";
 
 export const PHONE = { viewport: { width: 390, height: 780 }, isMobile: true, hasTouch: true };
 
@@ -26,7 +26,7 @@ export const bottomBar = (page: Page) => page.getByRole("navigation", { name: "M
 /** Goes to a section that is in the drawer. */
 export async function more(page: Page, name: string) {
   await bottomBar(page).getByRole("button", { name: "More" }).click();
-  await page.locator("#sidebar").getByRole("link", { name }).click();
+  await openSection(page.locator("#sidebar").getByRole("link", { name }));
 }
 
 export async function sayByTouch(page: Page, text: string) {

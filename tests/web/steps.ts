@@ -1,7 +1,7 @@
 // What people do on their first minutes with the page, the same before a daemon and in a tab.
 
 import type { Locator, Page } from "@playwright/test";
-import { PASSWORD, expect } from "./world";
+import { PASSWORD, expect, openSection } from "./world";
 
 export const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
 export const press = (within: Page | Locator, name: string) => button(within, name).click();
@@ -19,7 +19,7 @@ export async function submit(within: Page | Locator, fields: Record<string, stri
 
 /** Goes to Account or Connection check. */
 export const own = (page: Page, name: string) =>
-  page.getByRole("navigation", { name: "This device" }).getByRole("link", { name }).click();
+  openSection(page.getByRole("navigation", { name: "This device" }).getByRole("link", { name }));
 
 export const isIn = (page: Page, pool = "reef") =>
   expect(page.getByRole("heading", { level: 1 })).toContainText(`${pool} /`);

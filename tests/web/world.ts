@@ -3,7 +3,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type Browser, type BrowserContextOptions, type Page, test as base, expect } from "@playwright/test";
+import {
+  type Browser,
+  type BrowserContextOptions,
+  type Locator,
+  type Page,
+  test as base,
+  expect,
+} from "@playwright/test";
 import axe from "axe-core";
 import { Native, Node, PASSWORD, Program } from "./programs";
 
@@ -122,9 +129,16 @@ export async function inspect(page: Page, name: string) {
   }
 }
 
+/** Clicks a section's link and waits. Until `hashchange`, a locator could settle on a button of the section before. */
+export async function openSection(link: Locator) {
+  const href = await link.getAttribute("href");
+  await link.click();
+  await link.page().locator(`a[href="${href}"][aria-current=page]`).first().waitFor({ state: "attached" });
+}
+
 /** Goes to a part of the open pool. */
 export const section = (page: Page, name: string) =>
-  page.getByRole("navigation", { name: "Pool" }).getByRole("link", { name }).click();
+  openSection(page.getByRole("navigation", { name: "Pool" }).getByRole("link", { name }));
 
 /** Writes a message in the conversation. */
 export async function say(page: Page, text: string) {
