@@ -163,4 +163,6 @@ pub use state::{CommittedKey, FoundWrites, History, WriteIndex, WritePosition, W
 pub use state::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, ScratchMap, SpillFile, SpillSpace, Transaction, TransactionScan};
+#[doc(hidden)]
+pub use version::VERSION_8;
 pub use version::{UnknownVersion, VERSION_2, VERSION_3, VERSION_4, VERSION_5, VERSION_6, VERSION_7, VersionRange};

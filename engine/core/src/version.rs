@@ -45,6 +45,10 @@ pub const VERSION_6: ClusterVersion = ClusterVersion(6);
 /// Cluster version 7, which added SQL objects that older nodes would ignore, such as privileges and triggers.
 pub const VERSION_7: ClusterVersion = ClusterVersion(7);
 
+/// Cluster version 8, which added safeguards that older nodes would not enforce, such as the expiry of SQL passwords.
+#[doc(hidden)]
+pub const VERSION_8: ClusterVersion = ClusterVersion(8);
+
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
@@ -56,7 +60,7 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// The versions that this build supports.
-    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_7 };
+    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_8 };
 
     /// Returns true if `version` is in the range.
     pub fn contains(&self, version: ClusterVersion) -> bool {

@@ -65,6 +65,8 @@ pub use error::{EngineError, ErrorClass};
 pub use folder::create_folder_durably;
 pub use options::EngineOptions;
 pub use reserve::{DiskSpace, release_reserve_if_full};
+#[doc(hidden)]
+pub use rockpool_engine::VERSION_8;
 pub use rockpool_engine::kv::Direction;
 pub use rockpool_engine::scrub::{ScrubReport, ScrubSettings, ScrubStatus};
 pub use rockpool_engine::{Change, Changes, DamagedRange, Salvage, SalvageError, SalvageReport};
