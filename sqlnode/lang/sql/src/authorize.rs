@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use rockpool_catalog::access::meta::{META_SCHEMA, is_internal_schema};
 use rockpool_catalog::access::{Authority, Requirement, check_requirements, denied_error};
-use rockpool_catalog::session::{Present, SessionInfo, SessionRoles};
+use rockpool_catalog::session::{Present, SessionInfo};
 use rockpool_catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
 use rockpool_parser::SyntaxTree;
 use rockpool_parser::name::name_parts;
@@ -13,30 +13,6 @@ use rockpool_plan::TableAccess;
 use rockpool_plan::env::check_switched_roles;
 use rockpool_plan::system::is_stored_superuser;
 use rockpool_types::{Privileges, Result, Store};
-
-/// The part of a session that decides which privileges a plan needs, and which policies it has.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct PlannedFor {
-    user: String,
-    roles: Option<Arc<SessionRoles>>,
-    allows_row_security: bool,
-}
-
-impl PlannedFor {
-    pub(crate) fn new(session: &SessionInfo) -> Self {
-        PlannedFor {
-            user: session.user.clone(),
-            roles: session.roles(),
-            allows_row_security: session.allows_row_security(),
-        }
-    }
-
-    pub(crate) fn matches(&self, session: &SessionInfo, catalog: &Catalog) -> bool {
-        self.user == session.user
-            && self.roles == session.roles()
-            && (catalog.access.objects.is_empty() || self.allows_row_security == session.allows_row_security())
-    }
-}
 
 /// Captures what decides on privileges while the session reads the past. `store` is that of the present.
 pub(crate) fn capture_present(catalog: Arc<Catalog>, store: &dyn Store, session: &SessionInfo) -> Result<Present> {

@@ -67,6 +67,11 @@ async fn session_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn kept_plans_follow_the_session() {
+    run_script("kept_plans").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_prepared_transaction_outlives_its_node_and_leader() {
     let (store, servers) = start_nodes().await;
     let (first, second) = (servers[0].connect().await, servers[1].connect().await);

@@ -55,11 +55,13 @@ impl SessionInfo {
         lock_session_state(&self.state).identity.superusers.contains(role)
     }
 
-    /// Returns a new state with the same roles and cluster version, for work that runs apart from the session's later statements.
+    /// Returns a new state that resolves names in the same way, for work that runs apart from the session's later statements.
     pub fn detached_state(&self) -> Arc<Mutex<SessionState>> {
         let cluster_version = self.cluster_version();
         let identity = lock_session_state(&self.state).identity.clone();
-        Arc::new(Mutex::new(SessionState { identity, cluster_version, ..SessionState::default() }))
+        // A copy of the name does not keep the schema alive.
+        let temporary_schema = self.temporary_schema().map(Arc::from);
+        Arc::new(Mutex::new(SessionState { identity, temporary_schema, cluster_version, ..SessionState::default() }))
     }
 
     pub fn roles(&self) -> Option<Arc<SessionRoles>> {

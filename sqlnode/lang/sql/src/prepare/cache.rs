@@ -7,11 +7,10 @@ use rockpool_binder::Variables;
 use rockpool_catalog::StatisticsCache;
 use rockpool_catalog::session::SessionInfo;
 use rockpool_catalog::{Catalog, CatalogVersion, read_version};
-use rockpool_executor::optimize::{Rules, enabled_rules};
 use rockpool_types::{Result, Store, Type};
 
+use super::context::PlanContext;
 use super::prepared::Prepared;
-use crate::authorize::PlannedFor;
 use crate::compat;
 
 /// Maximum number of cached catalogs: the current one, plus the uncommitted ones of a few DDL transactions.
@@ -20,10 +19,6 @@ const CACHED_CATALOGS_MAX: usize = 8;
 const CACHED_PLANS_MAX: usize = 1_024;
 /// Maximum total memory of cached plans.
 const PLANS_BYTES_MAX: usize = 64 << 20;
-
-/// The settings that can affect how a literal is read or folded while a statement is planned.
-const LITERAL_SETTINGS: [&str; 6] =
-    ["intervalstyle", "datestyle", "timezone", "extra_float_digits", "bytea_output", "standard_conforming_strings"];
 
 /// The bounded catalog and plan caches shared by a node's sessions in one database. Clones share the same caches.
 #[derive(Clone, Debug, Default)]
@@ -47,13 +42,7 @@ struct CacheState {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PlanKey {
     pub(super) text: String,
-    pub(super) version: CatalogVersion,
-    pub(super) search_path: Vec<String>,
-    pub(super) planned_for: PlannedFor,
-    pub(super) rules: Rules,
-    pub(super) cluster_version: Option<u64>,
-    /// The values of [`LITERAL_SETTINGS`].
-    pub(super) settings: [Option<String>; LITERAL_SETTINGS.len()],
+    pub(super) context: PlanContext,
     pub(super) hints: Vec<Option<Type>>,
     /// Set for the statement of a routine.
     pub(super) variables: Option<Variables>,
@@ -63,12 +52,7 @@ impl PlanKey {
     pub(super) fn new(text: &str, catalog: &Catalog, session: &SessionInfo, param_hints: &[Option<Type>]) -> Self {
         PlanKey {
             text: text.to_string(),
-            version: catalog.version,
-            search_path: rockpool_catalog::session::search_path(session),
-            settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
-            planned_for: PlannedFor::new(session),
-            rules: enabled_rules(session),
-            cluster_version: session.cluster_version(),
+            context: PlanContext::new(catalog, session),
             hints: param_hints.to_vec(),
             variables: None,
         }

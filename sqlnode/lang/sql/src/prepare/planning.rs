@@ -1,4 +1,4 @@
-//! Binds and plans statements, and plans them again when the catalog or the statistics have changed.
+//! Binds and plans statements, and plans them again when their context or the statistics have changed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -17,8 +17,8 @@ use rockpool_types::{Result, SqlError, Store, Type, Value};
 use sqlparser::ast::Statement as Ast;
 
 use super::cache::{Caches, DatabaseCaches, PlanKey, read_catalog_with};
+use super::context::PlanContext;
 use super::prepared::{Action, PLAN_TEXT_BYTES_MAX, Prepared};
-use crate::authorize::PlannedFor;
 use crate::ddl;
 
 /// A longer statement may have deep operator chains, so it is planned on a stack of its own.
@@ -130,7 +130,7 @@ pub(super) fn prepare_with_catalog(
         Some(MainPlan::Change(Change::Delete(delete))) => delete.has_bounded_cost() && !is_referred_to(delete.table.id),
         Some(MainPlan::Change(Change::Merge(_))) | None => false,
     };
-    let statement = statement.clone();
+    let (statement, context) = (statement.clone(), PlanContext::new(&catalog, session));
     Ok(Prepared {
         is_short,
         routines,
@@ -142,7 +142,7 @@ pub(super) fn prepare_with_catalog(
         columns,
         action,
         requirements,
-        planned_for: PlannedFor::new(session),
+        context,
         touched,
         reads,
         reads_all,
@@ -248,7 +248,7 @@ fn plan_rows_statement(
     Ok((plan, columns))
 }
 
-/// Returns the plan that [`execute`](super::execute) would run now, replanning if the catalog has changed. The new plan is cached for
+/// Returns the plan that [`execute`](super::execute) would run now, replanning if it is not current. The new plan is cached for
 /// other holders of the old one.
 pub fn replan_if_stale(
     prepared: &Arc<Prepared>,
@@ -256,8 +256,7 @@ pub fn replan_if_stale(
     session: &SessionInfo,
     caches: &Caches,
 ) -> Result<Arc<Prepared>> {
-    // A schema change binds its query again when it runs, so privileges must be checked under the present search path.
-    if !matches!(prepared.action, Action::Ddl) && prepared.is_current(store, session)? {
+    if prepared.is_current(store, session)? {
         return Ok(replan_for_statistics(prepared, store, session, caches).unwrap_or_else(|| Arc::clone(prepared)));
     }
     let fresh = prepare(&prepared.statement, store, session, caches, &prepared.param_type_hints())?;
@@ -289,7 +288,10 @@ pub(super) fn replan_stale_uncached(
     if prepared.is_current(store, session)? {
         return Ok(None);
     }
-    let catalog = read_catalog_with(store, &prepared.catalog.statistics)?;
+    let catalog = match prepared.is_stale(store)? {
+        true => read_catalog_with(store, &prepared.catalog.statistics)?,
+        false => Arc::clone(&prepared.catalog),
+    };
     let fresh = prepare_uncached(
         &prepared.statement,
         catalog,

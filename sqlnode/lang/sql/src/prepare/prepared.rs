@@ -15,7 +15,8 @@ use rockpool_plan::{Change, Column, MainPlan, StatementPlan, TableAccess};
 use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type};
 
 use super::cache::DatabaseCaches;
-use crate::authorize::{PlannedFor, authorize};
+use super::context::PlanContext;
+use crate::authorize::authorize;
 use crate::ddl;
 
 /// Plans are cached only for SQL texts up to this length.
@@ -51,7 +52,7 @@ pub struct Prepared {
     pub(super) action: Action,
     pub(super) touched: Vec<TableAccess>,
     pub(super) requirements: Vec<Requirement>,
-    pub(super) planned_for: PlannedFor,
+    pub(super) context: PlanContext,
     /// The catalog keys that the plan depends on.
     pub(super) reads: Vec<Vec<u8>>,
     /// True if the plan depends on the whole catalog, not only on `reads`.
@@ -161,9 +162,10 @@ impl Prepared {
         }
     }
 
-    /// Returns true if [`execute`](super::execute) can use this plan: neither the catalog nor the session's role has changed.
+    /// Returns true if [`execute`](super::execute) can use this plan: the catalog is unchanged, and so are the
+    /// session's roles, search path, temporary schema and the settings that planning reads.
     pub fn is_current(&self, store: &dyn Store, session: &SessionInfo) -> Result<bool> {
-        Ok(self.planned_for.matches(session, &self.catalog) && !self.is_stale(store)?)
+        Ok(self.context.is_current(read_version(store)?, session))
     }
 
     /// Fails unless the session may run this plan, which must be [current](Self::is_current). [`execute`](super::execute) calls this.

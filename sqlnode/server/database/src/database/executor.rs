@@ -156,7 +156,7 @@ impl PlanCache {
     ) -> Result<(Arc<Prepared>, Arc<StatementStats>), SqlError> {
         let known = self.prepared.lock().get(sql).cloned();
         let statement = match known {
-            Some((_, prepared, stats)) if !prepared.is_stale(store)? => return Ok((prepared, stats)),
+            Some((_, prepared, stats)) if prepared.is_current(store, session)? => return Ok((prepared, stats)),
             Some((statement, ..)) => statement,
             None => match <[Statement; 1]>::try_from(rockpool_sql::parse(sql)?) {
                 Ok([statement]) => Arc::new(statement),

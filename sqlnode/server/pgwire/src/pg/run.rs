@@ -219,6 +219,7 @@ impl Connection {
         let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_current(store, info).unwrap_or(false));
         let mut work = |store: &mut EngineStore| {
             let prepared = match run.prepared {
+                Some(prepared) if is_short => Arc::clone(prepared),
                 Some(prepared) => rockpool_sql::replan_if_stale(prepared, store, info, caches)?,
                 None => rockpool_sql::prepare(run.statement, store, info, caches, &[])?,
             };

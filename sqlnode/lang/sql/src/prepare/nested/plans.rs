@@ -15,7 +15,7 @@ use rockpool_plpgsql::Sql;
 use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState, Store, Type};
 
-use crate::prepare::{Action, Caches, PlanKey, Prepared, prepare_with_catalog};
+use crate::prepare::{Action, Caches, PlanContext, PlanKey, Prepared, prepare_with_catalog};
 use crate::routines::Request;
 
 /// Maximum memory of the plans that one statement remembers.
@@ -35,10 +35,12 @@ pub(super) enum Step {
     Close(String),
 }
 
-/// What has been looked up with one catalog and session.
+/// What has been looked up in one context.
 #[derive(Default)]
 pub(super) struct RecentPlans {
-    context: Option<(Arc<Catalog>, Rc<SessionInfo>)>,
+    context: Option<PlanContext>,
+    /// The catalog and session for which the context was last current. A change replaces their allocations.
+    checked: Option<(Arc<Catalog>, Rc<SessionInfo>)>,
     /// Each entry keeps its statement alive, so that no other gets its address.
     steps: BTreeMap<*const Sql, (Arc<Sql>, Vec<Shape>, Step)>,
     bytes: usize,
@@ -55,11 +57,16 @@ pub(super) struct Planner<'a> {
 }
 
 impl RecentPlans {
-    /// Forgets everything unless it was looked up with this catalog and session.
+    /// Forgets everything unless its context is current.
     pub(super) fn valid_for(&mut self, Planner { catalog, session, .. }: &Planner<'_>) -> &mut Self {
-        let is_same = self.context.as_ref().is_some_and(|it| Arc::ptr_eq(&it.0, catalog) && Rc::ptr_eq(&it.1, session));
-        if !is_same || self.bytes > RECENT_PLANS_BYTES_MAX {
-            *self = RecentPlans { context: Some((Arc::clone(catalog), Rc::clone(session))), ..RecentPlans::default() };
+        let is_checked =
+            self.checked.as_ref().is_some_and(|it| Arc::ptr_eq(&it.0, catalog) && Rc::ptr_eq(&it.1, session));
+        let is_current = is_checked || self.context.as_ref().is_some_and(|it| it.is_current(catalog.version, session));
+        if !is_current || self.bytes > RECENT_PLANS_BYTES_MAX {
+            *self = RecentPlans { context: Some(PlanContext::new(catalog, session)), ..RecentPlans::default() };
+        }
+        if !is_checked {
+            self.checked = Some((Arc::clone(catalog), Rc::clone(session)));
         }
         self
     }
