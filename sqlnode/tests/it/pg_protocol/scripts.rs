@@ -67,6 +67,11 @@ async fn session_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn actions_and_maintenance_run_as_the_owner() {
+    run_script("owners").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn kept_plans_follow_the_session() {
     run_script("kept_plans").await;
 }

@@ -38,7 +38,9 @@ pub(super) fn may_show(table: &Table, columns: &[usize], ctx: &Context<'_>) -> b
 
 pub(super) fn check_sequence_call(call: SequenceCall, sequence: &Sequence, ctx: &Context<'_>) -> Result<()> {
     let (catalog, session) = (ctx.runtime.catalog, ctx.runtime.session);
-    if session.user == DEFAULT_OWNER || ctx.runtime.permitted_calls.borrow().contains(&(sequence.id, call)) {
+    let user = ctx.runtime.current_user();
+    let is_own = user == session.user;
+    if user == DEFAULT_OWNER || (is_own && ctx.runtime.permitted_calls.borrow().contains(&(sequence.id, call))) {
         return Ok(());
     }
     let wanted = match call {
@@ -52,8 +54,8 @@ pub(super) fn check_sequence_call(call: SequenceCall, sequence: &Sequence, ctx: 
         column.is_some_and(|column| column.identity.is_some()) && ctx.runtime.changed_tables.borrow().contains(&table)
     };
     if call != SequenceCall::Next || !sequence.owned_by.is_some_and(fills_identity) {
-        Authority::current(catalog, session).require(&Securable::sequence(catalog, sequence), wanted)?;
+        Authority::of(catalog, session, user).require(&Securable::sequence(catalog, sequence), wanted)?;
     }
-    ctx.runtime.permitted_calls.borrow_mut().push((sequence.id, call));
+    ctx.runtime.permitted_calls.borrow_mut().extend(is_own.then_some((sequence.id, call)));
     Ok(())
 }

@@ -245,7 +245,9 @@ impl<'a> ForeignChecks<'a> {
                 rows.push(child, (row, None), ctx.store, runtime).map(ControlFlow::Continue)
             })?;
         }
-        if !matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+        let changes_rows = !matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict);
+        let _owner = changes_rows.then(|| runtime.as_owner_for_action(child));
+        if changes_rows {
             let event = TriggerEvent::of_rows(true, action != ReferentialAction::Cascade || removed.new.is_some());
             self.triggers.begin(child, event, &key.columns, &Context::new(&*store, runtime))?;
         }

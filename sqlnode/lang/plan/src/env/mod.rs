@@ -14,6 +14,7 @@
 mod definition;
 mod empty_store;
 mod names;
+mod owner;
 mod params;
 mod partitions;
 mod result_cache;
@@ -27,6 +28,7 @@ mod sizes;
 pub use definition::Definitions;
 pub use empty_store::EmptyStore;
 pub use names::{name_resolver, text_context};
+pub use owner::OwnerGuard;
 pub use params::decode_params;
 pub use params::undecoded_param;
 pub use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};

@@ -23,14 +23,25 @@ pub(super) struct NameResolver<'a> {
     /// Set once a lookup has depended on the whole catalog, rather than only on the statement's own tables.
     pub(super) catalog_dependency: Cell<bool>,
     pub(super) host: Option<&'a dyn super::RoutineHost>,
+    pub(super) acting: Cell<super::owner::ActingOwner>,
 }
 
 /// Returns a session's name resolver, for printing `regclass` and similar values.
 pub fn name_resolver<'a>(catalog: &'a Catalog, session: &'a SessionInfo) -> Box<dyn CatalogLookup + 'a> {
-    Box::new(NameResolver { catalog, session, host: None, catalog_dependency: Cell::new(false) })
+    Box::new(NameResolver {
+        catalog,
+        session,
+        host: None,
+        acting: Cell::default(),
+        catalog_dependency: Cell::new(false),
+    })
 }
 
 impl NameResolver<'_> {
+    pub(super) fn expression_owner(&self) -> Option<&str> {
+        Some(&self.catalog.table_by_id(self.acting.get().in_expressions?)?.owner)
+    }
+
     fn catalog_with_dependency(&self) -> &Catalog {
         self.catalog_dependency.set(true);
         self.catalog
@@ -211,6 +222,10 @@ impl CatalogLookup for NameResolver<'_> {
     }
 
     fn authorize_setting(&self, name: &str, value: &str, store: Option<&dyn Store>) -> Result<()> {
+        if is_role_setting(name) && self.expression_owner().is_some() {
+            let message = format!("cannot set parameter \"{name}\" within security-restricted operation");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
         store
             .filter(|_| is_role_setting(name))
             .map_or(Ok(()), |store| check_role_setting(name, value, self.catalog, store, self.session))
@@ -376,8 +391,10 @@ impl CatalogLookup for NameResolver<'_> {
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")));
         };
         let readable = Privileges::SELECT | Privileges::USAGE;
-        let store =
-            store.filter(|_| self.privileges(&self.session.user, oid, None).is_some_and(|it| it.intersects(readable)));
+        let store = store.filter(|_| {
+            self.privileges(self.expression_owner().unwrap_or(&self.session.user), oid, None)
+                .is_some_and(|it| it.intersects(readable))
+        });
         let position = store.map(|store| read_position(store, sequence)).transpose()?;
         Ok(position.and_then(|(value, called)| called.then_some(value)))
     }
@@ -412,7 +429,7 @@ impl CatalogLookup for NameResolver<'_> {
         else {
             return Err(SqlError::unsupported("calling a user-defined function here"));
         };
-        host.call(&call.function, &call.values, store).map(|results| call.values = results)
+        host.call(&call.function, &call.values, self.expression_owner(), store).map(|results| call.values = results)
     }
 
     fn stored_bytes(

@@ -5,12 +5,19 @@ use rockpool_catalog::{Sequence, Table, Trigger, TriggerEvent};
 use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Result, Store, Value};
 
+/// With an `owner`, a routine or a trigger is called by that role instead of the session's user.
 pub trait RoutineHost {
     /// Returns a function's value, or each value of its set. `store` is what the calling statement sees.
-    fn call(&self, function: &ResolvedFunction, arguments: &[Value], store: &dyn Store) -> Result<Vec<Value>>;
+    fn call(
+        &self,
+        function: &ResolvedFunction,
+        arguments: &[Value],
+        owner: Option<&str>,
+        store: &dyn Store,
+    ) -> Result<Vec<Value>>;
 
     /// Runs a trigger's function. Returns the row to go on with, or `None` to skip it.
-    fn fire(&self, call: &TriggerCall<'_>) -> Result<Option<Row>>;
+    fn fire(&self, call: &TriggerCall<'_>, owner: Option<&str>) -> Result<Option<Row>>;
 
     fn trigger_depth(&self) -> usize;
 

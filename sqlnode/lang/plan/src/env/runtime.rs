@@ -37,7 +37,7 @@ pub struct Runtime<'a> {
     pub permitted_calls: RefCell<Vec<(u32, crate::plan::SequenceCall)>>,
     /// The OIDs of the tables that the statement changes, if it calls `nextval`.
     pub changed_tables: RefCell<Vec<u32>>,
-    names: NameResolver<'a>,
+    pub(super) names: NameResolver<'a>,
     settings: SessionSettings<'a>,
     random: SeededRng,
     used_bytes: Cell<usize>,
@@ -153,7 +153,13 @@ impl<'a> Runtime<'a> {
             roles: session.roles(),
             permitted_calls: RefCell::default(),
             changed_tables: RefCell::default(),
-            names: NameResolver { catalog, session, host: None, catalog_dependency: Cell::new(false) },
+            names: NameResolver {
+                catalog,
+                session,
+                host: None,
+                acting: Cell::default(),
+                catalog_dependency: Cell::new(false),
+            },
             root: None,
             settings: SessionSettings { session },
             random: SeededRng(RefCell::new(ChaCha12Rng::from_seed(session.random_seed))),
@@ -225,7 +231,7 @@ impl<'a> Runtime<'a> {
             transaction_time: session.transaction_time_us - UNIX_OFFSET_MICROS,
             statement_time: session.statement_time_us - UNIX_OFFSET_MICROS,
             clock_time: session.statement_time_us - UNIX_OFFSET_MICROS,
-            user: &session.user,
+            user: self.current_user(),
             session_user: self.roles.as_ref().map_or(&session.user, |roles| &roles.session),
             // The sessions of background work all name the main database.
             database: if self.catalog.database.id.is_main() { &session.database } else { &self.catalog.database.name },

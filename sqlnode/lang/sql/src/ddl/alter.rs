@@ -156,6 +156,7 @@ impl Ddl<'_> {
         }
         let prefix = index_prefix(table.id, table.primary_index().id);
         let store = self.writer.store();
+        let _owner = self.runtime.as_owner_for_maintenance(table);
         let ctx = Context::new(&*store, self.runtime);
         for pair in store.scan(&prefix, &prefix_end(&prefix), Direction::Forward)? {
             self.runtime.count_row_and_check_cancel()?;

@@ -155,6 +155,7 @@ impl Ddl<'_> {
         }
         let (mut value, runtime) = (decode_stored_expr(stored, Some(table))?, self.runtime);
         resolve_exprs(&mut [&mut value], &ColumnId::all_for_table(table), &mut CacheIdAllocator::default())?;
+        let _owner = self.runtime.as_owner_for_maintenance(table);
         self.rewrite_rows(table, |store, key, bytes| {
             let mut row = decode_stored_row(table, &bytes)?;
             row[at] = exec::eval_row(&value, &row, &Context::new(&*store, runtime))?;

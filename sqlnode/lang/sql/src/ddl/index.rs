@@ -210,6 +210,7 @@ impl Ddl<'_> {
         self.delete_index_keys(table.id, index.id)?;
         let mut checks = RowChecks::for_table(table)?;
         checks.resolve_slots()?;
+        let _owner = self.runtime.as_owner_for_maintenance(table);
         let predicate = checks.predicates[at].clone();
         let prefix = index_prefix(table.id, table.primary_index().id);
         let end = prefix_end(&prefix);

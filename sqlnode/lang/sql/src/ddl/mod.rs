@@ -168,7 +168,13 @@ fn run_with_catalog(
         SyntaxTree::Database(database) => return ddl.run_database_statement(database),
         SyntaxTree::Alter(alter) => return ddl.run_and_finish(|ddl| ddl.alter(alter).map(|()| alter.tag)),
         SyntaxTree::CreateView(create) => return ddl.create_view(create),
-        SyntaxTree::Refresh(refresh) => return ddl.refresh(refresh),
+        SyntaxTree::Refresh(refresh) => {
+            // The view's functions must not change the settings of the session that refreshes it.
+            let settings = lock_session_state(&runtime.session.state).changed_settings.clone();
+            return ddl
+                .refresh(refresh)
+                .inspect(|_| lock_session_state(&runtime.session.state).changed_settings = settings);
+        }
         SyntaxTree::CommentOnConstraint { name, table, comment } => {
             return ddl.run_and_finish(|ddl| ddl.comment_on_constraint(name, table, comment.as_deref()));
         }

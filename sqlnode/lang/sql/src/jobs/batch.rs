@@ -62,6 +62,7 @@ impl Batch<'_> {
                 let count = wanted.count().max(rows_left);
                 runtime.root().numbers.borrow_mut().reserve_in_transaction(store, &wanted.with_count(count))?;
             };
+            let _owner = runtime.as_owner_for_maintenance(table);
             checks.check(&rows, &row, &Context::new(&Unvalidated(store), runtime))?;
             match rows.write(&row, suffix, self.skip_present, store, runtime)? {
                 JobWrite::Done { bytes } => written += bytes,

@@ -148,19 +148,31 @@ fn nothing_is_stored_that_an_older_node_would_ignore() {
     }
 }
 
+const PEEK: &str = "CREATE FUNCTION peek() RETURNS text STABLE LANGUAGE sql AS 'SELECT max(secret) FROM t';
+                    REVOKE ALL ON t FROM PUBLIC; CREATE TABLE own (a int PRIMARY KEY); INSERT INTO own VALUES (1)";
+
 #[test]
-fn a_schema_job_has_the_privileges_of_the_role_that_started_it() {
-    let mut db = Database::new(
-        "CREATE FUNCTION peek() RETURNS text STABLE LANGUAGE sql AS 'SELECT max(secret) FROM t';
-         REVOKE ALL ON t FROM PUBLIC; CREATE TABLE own (a int); INSERT INTO own VALUES (1)",
-    );
-    let (ann, node) = (session("ann"), SessionInfo::new("root", "rockpool"));
-    set_schema_change_mode(&ann, SchemaChangeMode::Online { rows_min: 0 });
-    db.run(&ann, "ALTER TABLE own ADD CHECK (peek() <> a::text)").unwrap();
-    let mut runner = take_started_job(&ann).unwrap();
-    let outcome = (0..100).find_map(|_| match runner.step(&mut db.store, &node, &db.caches) {
-        JobStep::Ended(outcome) => Some(outcome),
-        _ => None,
-    });
-    assert_eq!(state(outcome.unwrap()), DENIED);
+fn a_schema_job_has_no_more_privileges_than_its_starter_or_the_owner() {
+    for (starter, owner, expected) in [("ann", "root", DENIED), ("root", "ann", DENIED), ("root", "root", "")] {
+        let mut db = Database::new(&format!("{PEEK}; ALTER TABLE own OWNER TO {owner}"));
+        let (starter, node) = (session(starter), SessionInfo::new("root", "rockpool"));
+        set_schema_change_mode(&starter, SchemaChangeMode::Online { rows_min: 0 });
+        db.run(&starter, "ALTER TABLE own ADD CHECK (peek() <> a::text)").unwrap();
+        let mut runner = take_started_job(&starter).unwrap();
+        let outcome = (0..100).find_map(|_| match runner.step(&mut db.store, &node, &db.caches) {
+            JobStep::Ended(outcome) => Some(outcome),
+            _ => None,
+        });
+        assert_eq!(state(outcome.unwrap()), expected);
+    }
+}
+
+#[test]
+fn open_access_does_not_lend_the_owner_to_a_planted_check() {
+    let (mut db, ann) = (Database::new(PEEK), session("ann"));
+    db.root("CREATE TABLE child (a int REFERENCES own ON UPDATE CASCADE); INSERT INTO child VALUES (1)");
+    db.run(&ann, "ALTER TABLE child ADD CONSTRAINT c CHECK (peek() <> a::text) NOT VALID").unwrap();
+    for sql in ["ALTER TABLE child VALIDATE CONSTRAINT c", "UPDATE own SET a = 2"] {
+        assert_eq!(state(db.run(&ann, sql)), DENIED, "{sql}");
+    }
 }

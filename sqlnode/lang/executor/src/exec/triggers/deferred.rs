@@ -59,7 +59,10 @@ pub fn fire_deferred_triggers(all: bool, runtime: &Runtime<'_>) -> Result<()> {
         let mut row = || event.read_optional(|event| decode_stored_row(table, event.read_bytes()?));
         let (old, new) = (row()?, row()?);
         let event = TriggerEvent::of_rows(old.is_some(), new.is_some());
-        host.fire(&TriggerCall { trigger, table, event, old: old.as_deref(), new: new.as_deref(), transition: None })?;
+        host.fire(
+            &TriggerCall { trigger, table, event, old: old.as_deref(), new: new.as_deref(), transition: None },
+            None,
+        )?;
     }
 }
 

@@ -78,7 +78,10 @@ pub(in crate::exec) fn require_unchanged(
 }
 
 fn fire(call: &TriggerCall<'_>, runtime: &Runtime<'_>) -> Result<Option<Row>> {
-    runtime.host().ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?.fire(call)
+    runtime
+        .host()
+        .ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?
+        .fire(call, runtime.trigger_owner())
 }
 
 fn is_enabled(trigger: &Trigger, table: &Table, runtime: &Runtime<'_>) -> bool {

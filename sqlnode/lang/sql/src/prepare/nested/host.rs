@@ -143,7 +143,16 @@ impl Host<'_, '_> {
 }
 
 impl RoutineHost for Host<'_, '_> {
-    fn call(&self, function: &ResolvedFunction, arguments: &[Value], store: &dyn Store) -> Result<Vec<Value>> {
+    fn call(
+        &self,
+        function: &ResolvedFunction,
+        arguments: &[Value],
+        owner: Option<&str>,
+        store: &dyn Store,
+    ) -> Result<Vec<Value>> {
+        if owner.is_some() {
+            return self.state.with_session(owner, &[], || self.call(function, arguments, None, store));
+        }
         let routine = match (function.routine().map_or(INLINE_BLOCK_OID, |routine| routine.oid), arguments) {
             (INLINE_BLOCK_OID, [Value::Text(code)]) => {
                 let callee = self.may_suspend.then(|| Callee::InlineBlock(code[..].into()));
@@ -168,7 +177,10 @@ impl RoutineHost for Host<'_, '_> {
         })
     }
 
-    fn fire(&self, call: &TriggerCall<'_>) -> Result<Option<Row>> {
+    fn fire(&self, call: &TriggerCall<'_>, owner: Option<&str>) -> Result<Option<Row>> {
+        if owner.is_some() {
+            return self.state.with_session(owner, &[], || self.fire(call, None));
+        }
         let store =
             self.latest_store().ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?;
         if let Some(function) = rockpool_catalog::BuiltInTrigger::by_oid(call.trigger.function) {

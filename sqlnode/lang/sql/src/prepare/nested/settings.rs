@@ -92,21 +92,19 @@ impl CallState<'_> {
         if !options.changes_session() {
             return run();
         }
-        self.with_session(options.security_definer.then_some(&routine.owner), &options.settings, run)
+        self.with_session(options.security_definer.then_some(routine.owner.as_str()), &options.settings, run)
     }
 
     pub(super) fn with_session<T>(
         &self,
-        owner: Option<&String>,
+        owner: Option<&str>,
         settings: &[(String, String)],
         run: impl FnOnce() -> Result<T>,
     ) -> Result<T> {
-        let mut inner = SessionInfo::clone(&*self.session()?);
-        owner.into_iter().for_each(|owner| inner.user.clone_from(owner));
-        settings.iter().try_for_each(|(name, value)| inner.set_for_routine(name, value))?;
+        let inner = self.derive_session(owner, settings)?;
         let outer = self.session.borrow().clone();
         let runs_as_owner = outer.runs_as_owner || owner.is_some();
-        self.session.replace(NestedSession { current: Some(Rc::new(inner)), runs_as_owner, ..outer.clone() });
+        self.session.replace(NestedSession { current: Some(inner), runs_as_owner, ..outer.clone() });
         let result = run();
         self.publish_roles(outer.roles.as_ref());
         // A SET clause also ends the effect of SET LOCAL on that setting.
@@ -116,6 +114,25 @@ impl CallState<'_> {
         pending.extend(outer.applied.iter().filter(|change| is_confined(change)).cloned());
         self.session.replace(outer);
         result
+    }
+
+    fn derive_session(&self, owner: Option<&str>, settings: &[(String, String)]) -> Result<Rc<SessionInfo>> {
+        let (outer, last) = (self.session()?, &mut *self.owner_session.borrow_mut());
+        if let Some((source, inner)) = last
+            && settings.is_empty()
+            && Rc::ptr_eq(source, &outer)
+            && owner == Some(&inner.user)
+        {
+            return Ok(Rc::clone(inner));
+        }
+        let mut inner = SessionInfo::clone(&outer);
+        owner.into_iter().for_each(|owner| owner.clone_into(&mut inner.user));
+        settings.iter().try_for_each(|(name, value)| inner.set_for_routine(name, value))?;
+        let inner = Rc::new(inner);
+        if settings.is_empty() {
+            *last = Some((outer, Rc::clone(&inner)));
+        }
+        Ok(inner)
     }
 
     /// Runs SET, or RESET if there is no value.

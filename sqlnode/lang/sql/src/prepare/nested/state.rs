@@ -1,10 +1,11 @@
 //! The state that all routine calls of one client statement share.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use rockpool_catalog::Catalog;
-use rockpool_catalog::session::SessionRoles;
+use rockpool_catalog::session::{SessionInfo, SessionRoles};
 use rockpool_plan::env::Runtime;
 use rockpool_types::{Result, SqlError, SqlState};
 
@@ -27,6 +28,8 @@ pub(super) struct CallState<'a> {
     /// The catalog after the routines' own schema changes.
     pub(super) catalog: RefCell<Arc<Catalog>>,
     pub(super) session: RefCell<NestedSession>,
+    /// A session and its last copy for another role, which would otherwise be made again for each row.
+    pub(super) owner_session: RefCell<Option<(Rc<SessionInfo>, Rc<SessionInfo>)>>,
     pub(super) plans: RefCell<RecentPlans>,
     pub(super) cursors: RefCell<Cursors>,
     /// The normalized texts of the schema changes so far.
@@ -56,6 +59,7 @@ impl<'a> CallState<'a> {
             cursors,
             schema_changes,
             can_rerun,
+            owner_session: RefCell::default(),
             suspended: Cell::new(None),
             in_schema_change: Cell::new(false),
             original_roles: OnceCell::new(),

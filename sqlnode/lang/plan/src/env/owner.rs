@@ -1,0 +1,79 @@
+//! Runs a part of a statement as a table's owner, so that the owner's code does not get the privileges of its caller.
+
+use std::cell::Cell;
+
+use rockpool_catalog::Table;
+use rockpool_catalog::access::Authority;
+use rockpool_catalog::access::membership::has_open_access;
+use rockpool_catalog::session::lock_session_state;
+
+use super::Runtime;
+
+/// The OIDs of the tables whose owners take the place of the session's user.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ActingOwner {
+    pub(super) in_expressions: Option<u32>,
+    pub(super) in_triggers: Option<u32>,
+}
+
+/// Returns to the earlier role when it is dropped.
+#[must_use]
+pub struct OwnerGuard<'a> {
+    runtime: &'a Runtime<'a>,
+    outer: ActingOwner,
+    /// The session's pending changes of settings, if the owner's code must not add to them.
+    settings: Option<Vec<(String, String, bool)>>,
+}
+
+impl Drop for OwnerGuard<'_> {
+    fn drop(&mut self) {
+        self.runtime.acting().set(self.outer);
+        if let Some(settings) = self.settings.take() {
+            lock_session_state(&self.runtime.session.state).changed_settings = settings;
+        }
+    }
+}
+
+impl<'a> Runtime<'a> {
+    pub fn current_user(&self) -> &str {
+        self.names.expression_owner().unwrap_or(&self.session.user)
+    }
+
+    /// Returns the role that triggers run as, unless that is the session's user.
+    pub fn trigger_owner(&self) -> Option<&str> {
+        Some(&self.catalog.table_by_id(self.acting().get().in_triggers?)?.owner)
+    }
+
+    /// Switches to the owner of a table whose rows a foreign key's action changes.
+    pub fn as_owner_for_action(&self, table: &Table) -> Option<OwnerGuard<'_>> {
+        let (owner, access) = (self.other_owner(table)?, &self.catalog.access);
+        // With open access the caller may have written the table's checks and defaults itself, but not its triggers.
+        let may_have_planted = has_open_access(access, &self.session.session_user())
+            && !access.objects.get(&table.id).is_some_and(|entry| entry.is_closed())
+            && !self.inherits(owner);
+        let acting =
+            ActingOwner { in_expressions: (!may_have_planted).then_some(table.id), in_triggers: Some(table.id) };
+        Some(OwnerGuard { runtime: self, outer: self.acting().replace(acting), settings: None })
+    }
+
+    /// Switches to the owner of a table whose rows are indexed or validated. The statement brings expressions of its own,
+    /// so this only ever gives up privileges.
+    pub fn as_owner_for_maintenance(&self, table: &Table) -> Option<OwnerGuard<'_>> {
+        self.other_owner(table).filter(|owner| self.inherits(owner))?;
+        let acting = ActingOwner { in_expressions: Some(table.id), in_triggers: Some(table.id) };
+        let settings = Some(lock_session_state(&self.session.state).changed_settings.clone());
+        Some(OwnerGuard { runtime: self, outer: self.acting().replace(acting), settings })
+    }
+
+    fn acting(&self) -> &Cell<ActingOwner> {
+        &self.names.acting
+    }
+
+    fn other_owner(&self, table: &Table) -> Option<&'a str> {
+        Some(self.catalog.table_by_id(table.id)?.owner.as_str()).filter(|owner| *owner != self.current_user())
+    }
+
+    fn inherits(&self, role: &str) -> bool {
+        Authority::of(self.catalog, self.session, self.current_user()).inherits(role)
+    }
+}
