@@ -8,7 +8,7 @@ use rockpool_catalog::access::membership::{
     add_member, has_open_access, is_predefined, reaches_superuser, remove_member,
 };
 use rockpool_catalog::access::{Authority, Securable, denied_error};
-use rockpool_catalog::session::{SessionInfo, send_notice};
+use rockpool_catalog::session::SessionInfo;
 use rockpool_catalog::two_phase::{LIST_KEY, PreparedList};
 use rockpool_catalog::{
     AccessControl, Catalog, CatalogWriter, DEFAULT_OWNER, Membership, ObjectClass, REVOCATION_KEY,
@@ -18,7 +18,7 @@ use rockpool_parser::name::case_fold_ident;
 use rockpool_parser::{RoleAction, RoleSetting, RoleStatement, Statement, StatementKind, SyntaxTree};
 use rockpool_plan::env::{Runtime, check_switched_roles};
 use rockpool_plan::system::{is_stored_superuser, role_exists, undefined_role_error};
-use rockpool_types::{DatabaseStore, Result, SqlError, SqlState, Store};
+use rockpool_types::{DatabaseStore, Result, SqlError, SqlState, Store, Type, Value, decode_text};
 use sqlparser::ast::{self, RoleOption, Statement as Ast};
 
 use crate::prepare::Caches;
@@ -33,6 +33,7 @@ pub struct RoleChange {
     before: Arc<Catalog>,
     after: AccessControl,
     may_revoke: bool,
+    valid_until: Option<Value>,
 }
 
 impl RoleChange {
@@ -50,7 +51,14 @@ impl RoleChange {
         let mut planner = Planner { role, ast, attributes, authority, catalog: &catalog, store, session, access };
         role.names.iter().try_for_each(|name| planner.plan(name))?;
         let after = planner.access;
-        Ok(RoleChange { after, before: catalog, may_revoke: role.action != RoleAction::Create })
+        let valid_until = expiry_clause(ast).map_or(Ok(None), |time| read_expiry(time, &catalog, session))?;
+        Ok(RoleChange { after, valid_until, before: catalog, may_revoke: role.action != RoleAction::Create })
+    }
+
+    /// Returns the time of `VALID UNTIL`, which the caller must store.
+    #[doc(hidden)]
+    pub fn valid_until(&self) -> Option<&Value> {
+        self.valid_until.as_ref()
     }
 
     /// Returns the new name in `ALTER ROLE ... RENAME TO`.
@@ -78,6 +86,7 @@ impl RoleChange {
                 clauses.extend(roles.iter().map(|role| format!("{clause} {}", case_fold_ident(role))));
             }
         }
+        clauses.extend(expiry_clause(ast).map(|time| format!("VALID UNTIL {time}")));
         clauses.extend(new_name(ast).map(|name| format!("RENAME TO {name}")));
         clauses
     }
@@ -99,6 +108,28 @@ impl RoleChange {
 fn new_name(ast: &Ast) -> Option<String> {
     let Ast::AlterRole { operation: ast::AlterRoleOperation::RenameRole { role_name }, .. } = ast else { return None };
     Some(case_fold_ident(role_name))
+}
+
+fn expiry_clause(ast: &Ast) -> Option<&ast::Expr> {
+    match ast {
+        Ast::CreateRole(create) => create.valid_until.as_ref(),
+        Ast::AlterRole { operation: ast::AlterRoleOperation::WithOptions { options }, .. } => options
+            .iter()
+            .rev()
+            .find_map(|option| if let RoleOption::ValidUntil(time) = option { Some(time) } else { None }),
+        _ => None,
+    }
+}
+
+fn read_expiry(time: &ast::Expr, catalog: &Catalog, session: &SessionInfo) -> Result<Option<Value>> {
+    let text = if let ast::Expr::Value(literal) = time { literal.value.clone().into_string() } else { None };
+    let text = text.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "VALID UNTIL needs a timestamp in quotes"))?;
+    if let Err(error) = session.require_version(8, "a password that expires") {
+        return if text.eq_ignore_ascii_case("infinity") { Ok(None) } else { Err(error) };
+    }
+    Runtime::new(catalog, session, &[])
+        .with_eval_context(|eval| decode_text(&text, &Type::Timestamptz(None), &eval.text()))
+        .map(Some)
 }
 
 fn duplicate_role_error(name: &str) -> SqlError {
@@ -215,8 +246,10 @@ impl Planner<'_> {
             return Err(denied_error("only superusers may set SUPERUSER, BYPASSRLS and quotas"));
         }
         // Any role may change its own password and default settings.
-        let is_personal =
-            role.login.is_none() && role.connection_limit.is_none() && self.attributes == Attributes::default();
+        let is_personal = role.login.is_none()
+            && role.connection_limit.is_none()
+            && expiry_clause(self.ast).is_none()
+            && self.attributes == Attributes::default();
         if role.action == RoleAction::Alter && name == self.authority.role && is_personal {
             return Ok(());
         }
@@ -237,30 +270,23 @@ impl Planner<'_> {
         entry.bypass_rls = given.bypass_rls.unwrap_or(entry.bypass_rls);
     }
 
-    /// Earlier releases ignored these clauses, so those that cannot take effect give a warning rather than an error.
     fn create(&mut self, name: &str, create: &ast::CreateRole) -> Result<()> {
         let groups = create.in_role.iter().chain(&create.in_group).map(|group| (group, true, false));
         let members = create.role.iter().chain(&create.user).map(|member| (member, false, false));
         let related: Vec<_> =
             groups.chain(members).chain(create.admin.iter().map(|admin| (admin, false, true))).collect();
         let session = self.session;
-        let warn = |error: SqlError| send_notice(session, SqlState::WARNING, format!("{}, skipping", error.message));
-        if create.valid_until.as_ref().is_some_and(|time| time.to_string() != "'infinity'") {
-            warn(SqlError::unsupported("a password that expires"));
-        }
         if let Err(error) = session.require_version(7, "this role option") {
-            if self.attributes != Attributes::default() || !related.is_empty() {
-                warn(error);
-            }
-            return Ok(());
+            let Attributes { inherit, create_role, create_db, bypass_rls } = self.attributes;
+            let has_defaults = inherit != Some(false) && ![create_role, create_db, bypass_rls].contains(&Some(true));
+            return if has_defaults && related.is_empty() { Ok(()) } else { Err(error) };
         }
         self.set_attributes(name);
         self.access.role_mut(name).is_restricted = !self.authority.is_superuser && !self.authority.has_open_access;
         for (other, is_group, is_admin) in related {
             let other = case_fold_ident(other);
             if other != name && !role_exists(&other, self.store, self.catalog)? {
-                warn(undefined_role_error(&other));
-                continue;
+                return Err(undefined_role_error(&other));
             }
             let (group, member) = if is_group { (other.as_str(), name) } else { (name, other.as_str()) };
             self.authority.require_admin(group)?;

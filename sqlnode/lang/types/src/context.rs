@@ -45,6 +45,11 @@ pub trait CatalogLookup {
     fn has_column(&self, oid: u32, number: i32) -> bool;
     /// Returns the roles. Without a store, only the bootstrap role and the session's own role are available.
     fn roles(&self, store: Option<&dyn Store>) -> Vec<Role>;
+    /// Like [`roles`](Self::roles), but fails if the stored roles are unreadable.
+    #[doc(hidden)]
+    fn try_roles(&self, store: Option<&dyn Store>) -> Result<Vec<Role>> {
+        Ok(self.roles(store))
+    }
     /// Returns the name of the schema that contains a relation.
     fn schema_of(&self, oid: u32) -> Option<String>;
     /// Returns a function's OID, if exactly one function has this name.

@@ -336,3 +336,22 @@ async fn accepts_connection_pool_reset_statements() {
     client.batch_execute("SET client_encoding = '''utf-8'''").await.unwrap();
     client.batch_execute("DISCARD ALL").await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_expired_or_unreadable_password_is_refused() {
+    let server = Server::start().await;
+    let root = server.connect().await;
+    for (sql, refusal) in [
+        ("CREATE ROLE ann LOGIN PASSWORD 'x' VALID UNTIL '2001-01-01'", Some("28P01")),
+        ("ALTER ROLE ann PASSWORD 'x'", Some("28P01")),
+        ("ALTER ROLE ann VALID UNTIL '12999-01-01'", None),
+        ("ALTER ROLE ann VALID UNTIL '-infinity'", Some("28P01")),
+        ("ALTER ROLE ann VALID UNTIL 'infinity'", None),
+        ("UPDATE system.roles SET verifier = 'damaged' WHERE name = 'ann'", Some("XX000")),
+    ] {
+        root.batch_execute(sql).await.unwrap();
+        let login = server.connect_with(server.config().user("ann").password("x")).await;
+        assert_eq!(login.is_err().then(|| sqlstate_of(login)).as_deref(), refusal, "{sql}");
+    }
+    server.connect().await;
+}

@@ -310,6 +310,9 @@ fn parse_password(password: &ast::Password) -> Result<Option<String>> {
 }
 
 fn classify_create_role(role: &ast::CreateRole) -> Result<StatementKind> {
+    if role.replication == Some(true) {
+        return Ok(StatementKind::Unsupported("the role option REPLICATION".to_owned()));
+    }
     let mut names = Vec::new();
     for name in &role.names {
         names.push(role_name(name)?);
@@ -363,7 +366,7 @@ fn classify_alter_role(name: &Ident, operation: &ast::AlterRoleOperation) -> Res
             // `RoleChange` reads these from the syntax tree.
             ast::RoleOption::Inherit(_) | ast::RoleOption::CreateRole(_) | ast::RoleOption::CreateDB(_) => {}
             ast::RoleOption::BypassRLS(_) | ast::RoleOption::Replication(false) => {}
-            ast::RoleOption::ValidUntil(time) if literal_or_ident_text(time)? == "infinity" => {}
+            ast::RoleOption::ValidUntil(_) => {}
             other => return Ok(StatementKind::Unsupported(format!("the role option {other}"))),
         }
     }

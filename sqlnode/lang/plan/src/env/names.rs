@@ -183,6 +183,10 @@ impl CatalogLookup for NameResolver<'_> {
     }
 
     fn roles(&self, store: Option<&dyn Store>) -> Vec<Role> {
+        self.try_roles(store).unwrap_or_default()
+    }
+
+    fn try_roles(&self, store: Option<&dyn Store>) -> Result<Vec<Role>> {
         crate::system::list_roles(self.catalog_with_dependency(), store, self.session)
     }
 

@@ -47,14 +47,15 @@ pub(super) fn fill_access_columns(
     rows: &mut Vec<Row>,
     catalog: &Catalog,
     context: &EvalContext<'_>,
-) {
+) -> Result<()> {
     if catalog.access.is_unused() || table.schema != PG_CATALOG {
-        return;
+        return Ok(());
     }
     let mut fill = |fill_row: &dyn Fn(&mut NamedRow<'_>) -> Option<()>| {
         for row in rows.iter_mut() {
             fill_row(&mut NamedRow(table, row));
         }
+        Ok(())
     };
     let acl_column = match table.name {
         "pg_class" => "relacl",
@@ -66,14 +67,18 @@ pub(super) fn fill_access_columns(
         "pg_roles" | "pg_authid" => return fill(&|row| fill_role(row, "rol", catalog)),
         "pg_user" | "pg_shadow" => return fill(&|row| fill_role(row, "use", catalog)),
         "pg_tables" => return fill(&|row| fill_table(row, catalog)),
-        "pg_description" => return rows.extend(policies(catalog).filter_map(|(.., policy)| comment_row(policy))),
-        _ => return,
+        "pg_description" => {
+            rows.extend(policies(catalog).filter_map(|(.., policy)| comment_row(policy)));
+            return Ok(());
+        }
+        _ => return Ok(()),
     };
-    let roles: BTreeSet<String> = context.catalog.roles(context.store).into_iter().map(|role| role.name).collect();
-    fill(&|row| fill_acl(row, acl_column, &roles, catalog));
+    let roles: BTreeSet<String> = context.catalog.try_roles(context.store)?.into_iter().map(|role| role.name).collect();
+    fill(&|row| fill_acl(row, acl_column, &roles, catalog))?;
     if table.name == "pg_class" {
-        fill(&|row| fill_relation_options(row, catalog));
+        fill(&|row| fill_relation_options(row, catalog))?;
     }
+    Ok(())
 }
 
 fn fill_acl(row: &mut NamedRow<'_>, acl_column: &str, roles: &BTreeSet<String>, catalog: &Catalog) -> Option<()> {
@@ -131,7 +136,7 @@ fn fill_role(row: &mut NamedRow<'_>, prefix: &str, catalog: &Catalog) -> Option<
 }
 
 fn pg_auth_members(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let grantor_oid = &owner_oids(context);
+    let grantor_oid = &owner_oids(context)?;
     let rows = catalog.access.roles.iter().flat_map(|(member, entry)| {
         entry.member_of.iter().map(move |(group, it)| {
             vec![oid(role_oid(group)), oid(role_oid(member)), oid(grantor_oid(&it.grantor)), boolean(it.is_admin)]
@@ -141,7 +146,7 @@ fn pg_auth_members(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<R
 }
 
 fn pg_group(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let rows = context.catalog.roles(context.store).into_iter().filter(|role| !role.login).map(|group| {
+    let rows = context.catalog.try_roles(context.store)?.into_iter().filter(|role| !role.login).map(|group| {
         let members = catalog.access.roles.iter().filter(|(_, entry)| entry.member_of.contains_key(&group.name));
         vec![
             text(&group.name),

@@ -10,7 +10,7 @@ use super::row::{boolean, char, int4, nullable_text, oid, text};
 pub(super) const ROWS: &[TableDefinition] = &[("pg_collation", pg_collation)];
 
 fn pg_collation(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let owner_oid = super::roles::owner_oids(context);
+    let owner_oid = super::roles::owner_oids(context)?;
     let row = |it: &Collation| {
         let provider = match it.id {
             DEFAULT_COLLATION_OID => 'd',

@@ -75,7 +75,7 @@ pub struct SystemTable {
 impl SystemTable {
     pub fn read(&self, catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         let mut rows = (self.rows)(catalog, context)?;
-        access::fill_access_columns(self, &mut rows, catalog, context);
+        access::fill_access_columns(self, &mut rows, catalog, context)?;
         Ok(rows)
     }
 }

@@ -181,7 +181,7 @@ fn pg_proc(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         row.extend(std::iter::repeat_n(Value::Null, 4));
         row
     };
-    Ok(PROCEDURES.iter().map(row).chain(super::routines::pg_proc_rows(catalog, context)).collect())
+    Ok(PROCEDURES.iter().map(row).chain(super::routines::pg_proc_rows(catalog, context)?).collect())
 }
 
 fn pg_aggregate(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -227,7 +227,7 @@ fn pg_operator(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>>
     };
     Ok(data_lines(data::OPERATORS_DATA)
         .filter_map(row)
-        .chain(super::routines::pg_operator_rows(catalog, context))
+        .chain(super::routines::pg_operator_rows(catalog, context)?)
         .collect())
 }
 

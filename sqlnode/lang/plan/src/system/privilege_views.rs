@@ -120,7 +120,7 @@ impl<'a> Viewer<'a> {
 }
 
 fn enabled_roles(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let (viewer, roles) = (Viewer::new(catalog, context, false), context.catalog.roles(context.store));
+    let (viewer, roles) = (Viewer::new(catalog, context, false), context.catalog.try_roles(context.store)?);
     Ok(roles.iter().filter(|role| viewer.has_role(&role.name)).map(|role| vec![text(&role.name)]).collect())
 }
 

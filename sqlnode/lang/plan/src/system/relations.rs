@@ -144,7 +144,7 @@ impl Relation<'_> {
 }
 
 fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let (mut relations, owner_oid) = (Vec::new(), super::roles::owner_oids(context));
+    let (mut relations, owner_oid) = (Vec::new(), super::roles::owner_oids(context)?);
     let summaries = super::distributions::table_summaries(catalog, context)?;
     let placed = |schema: &str, owner: &str| Relation {
         schema: schema_oid(catalog, schema),

@@ -32,10 +32,10 @@ pub(super) fn role_oid(name: &str) -> u32 {
 
 /// Returns a function that gives the OID of an object's owner. `root` stands in for a role that does not exist, on which
 /// `pg_dump` would fail.
-pub(super) fn owner_oids(context: &EvalContext<'_>) -> impl Fn(&str) -> u32 {
-    let roles = context.catalog.roles(context.store).into_iter().map(|role| (role.name, role.oid));
+pub(super) fn owner_oids(context: &EvalContext<'_>) -> Result<impl Fn(&str) -> u32> {
+    let roles = context.catalog.try_roles(context.store)?.into_iter().map(|role| (role.name, role.oid));
     let oids: BTreeMap<String, u32> = roles.collect();
-    move |name| oids.get(name).copied().unwrap_or(ROOT_ROLE_OID)
+    Ok(move |name: &str| oids.get(name).copied().unwrap_or(ROOT_ROLE_OID))
 }
 
 /// Builds a role with default values for all other attributes.
@@ -71,7 +71,7 @@ pub fn stored_role(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<O
     let Some(bytes) = main_database(store).get(&key)? else { return Ok(None) };
     let row = decode_stored_row(table, &bytes)?;
     let made = table.column_position("created_at").map_or(Value::Null, |at| row[at].clone());
-    Ok(decode_role(table, &row).map(|role| StoredRole { role, made, key, bytes }))
+    Ok(Some(StoredRole { role: decode_role(table, &row)?, made, key, bytes }))
 }
 
 pub fn role_exists(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<bool> {
@@ -88,24 +88,25 @@ pub fn undefined_role_error(name: &str) -> SqlError {
 }
 
 /// Decodes a row of `system.roles`.
-fn decode_role(table: &Table, row: &[Value]) -> Option<Role> {
+fn decode_role(table: &Table, row: &[Value]) -> Result<Role> {
     let value = |name: &str| table.column_position(name).map(|at| &row[at]);
     let is = |name: &str| value(name).and_then(Value::as_bool) == Some(true);
     let texts = |array: &Array| array.values.iter().filter_map(|text| Some(text.as_str()?.to_string())).collect();
-    Some(Role {
+    let name = value("name").and_then(Value::as_str).ok_or_else(|| SqlError::corrupted("a stored role has no name"))?;
+    Ok(Role {
         connection_limit: value("connection_limit").and_then(Value::as_i64).and_then(|limit| i32::try_from(limit).ok()),
         settings: match value("settings") {
             Some(Value::Array(array)) => texts(array),
             _ => vec![],
         },
-        ..role_with_defaults(value("name")?.as_str()?, is("login"), is("superuser"))
+        ..role_with_defaults(name, is("login"), is("superuser"))
     })
 }
 
 /// Returns all roles: `root` first, then the stored ones by name, the predefined ones once access control is in use,
 /// and the session's own if it is missing.
-pub fn list_roles(catalog: &Catalog, store: Option<&dyn Store>, session: &SessionInfo) -> Vec<Role> {
-    let mut roles = read_stored_roles(catalog, store).unwrap_or_default();
+pub fn list_roles(catalog: &Catalog, store: Option<&dyn Store>, session: &SessionInfo) -> Result<Vec<Role>> {
+    let mut roles = read_role_rows(catalog, store, decode_role)?;
     let root = roles.iter().position(|role| role.name == ROOT_ROLE_NAME).map(|at| roles.remove(at));
     roles.insert(0, root.unwrap_or_else(|| role_with_defaults(ROOT_ROLE_NAME, true, true)));
     if !catalog.access.is_unused() {
@@ -114,13 +115,25 @@ pub fn list_roles(catalog: &Catalog, store: Option<&dyn Store>, session: &Sessio
     if roles.iter().all(|role| role.name != session.user) {
         roles.push(role_with_defaults(&session.user, true, false));
     }
-    roles
+    Ok(roles)
 }
 
-/// Reads the `system.roles` table. Returns `None` if it is missing or unreadable.
-fn read_stored_roles(catalog: &Catalog, store: Option<&dyn Store>) -> Option<Vec<Role>> {
-    let (table, main) = (catalog.roles_table.as_ref()?, main_database(store?));
+/// Returns a function that gives the `VALID UNTIL` of the role with an OID, or NULL.
+pub(super) fn expiries(catalog: &Catalog, context: &EvalContext<'_>) -> Result<impl Fn(u32) -> Value> {
+    let times = BTreeMap::from_iter(read_role_rows(catalog, context.store, |table, row| {
+        Ok((decode_role(table, row)?.oid, table.column_position("valid_until").map(|at| row[at].clone())))
+    })?);
+    Ok(move |oid: u32| times.get(&oid).cloned().flatten().unwrap_or(Value::Null))
+}
+
+/// Decodes the rows of `system.roles`, if there is a store and it has that table.
+fn read_role_rows<T>(
+    catalog: &Catalog,
+    store: Option<&dyn Store>,
+    decode: fn(&Table, &[Value]) -> Result<T>,
+) -> Result<Vec<T>> {
+    let (Some(table), Some(main)) = (&catalog.roles_table, store.map(main_database)) else { return Ok(vec![]) };
     let prefix = index_prefix(table.id, table.primary_index().id);
-    let rows = main.scan(&prefix, &prefix_end(&prefix), Direction::Forward).ok()?;
-    rows.take(ROLES_MAX).map(|pair| decode_role(table, &decode_stored_row(table, &pair.ok()?.1).ok()?)).collect()
+    let rows = main.scan(&prefix, &prefix_end(&prefix), Direction::Forward)?;
+    rows.take(ROLES_MAX).map(|pair| decode(table, &decode_stored_row(table, &pair?.1)?)).collect()
 }

@@ -79,8 +79,8 @@ fn parameter_columns(routine: &Routine) -> Row {
     ]
 }
 
-pub(super) fn pg_proc_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Vec<Row> {
-    let owner_oid = super::roles::owner_oids(context);
+pub(super) fn pg_proc_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let owner_oid = super::roles::owner_oids(context)?;
     let row = |routine: &Arc<Routine>| {
         let (options, language) = (&routine.options, LANGUAGES.iter().find(|(_, name)| *name == routine.language()));
         let variadic = routine.inputs().find(|it| it.mode == ParameterMode::Variadic).and_then(|it| it.ty.element());
@@ -111,7 +111,7 @@ pub(super) fn pg_proc_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Vec<
         row.extend([if settings.is_empty() { Value::Null } else { Value::array(Type::Text, settings) }, Value::Null]);
         row
     };
-    catalog.routines.callable().map(row).collect()
+    Ok(catalog.routines.callable().map(row).collect())
 }
 
 fn support_oid(routine: &Routine, function: Option<&SupportFunction>) -> Value {
@@ -145,8 +145,8 @@ pub(super) fn pg_aggregate_rows(catalog: &Catalog) -> impl Iterator<Item = Row> 
     })
 }
 
-pub(super) fn pg_operator_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Vec<Row> {
-    let owner_oid = super::roles::owner_oids(context);
+pub(super) fn pg_operator_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let owner_oid = super::roles::owner_oids(context)?;
     let row = |routine: &Arc<Routine>| {
         let RoutineBody::Operator(operator) = &routine.body else { return None };
         let operands = |it: &Routine| {
@@ -170,7 +170,7 @@ pub(super) fn pg_operator_rows(catalog: &Catalog, context: &EvalContext<'_>) -> 
         row.extend([support_oid(routine, Some(&operator.function)), oid(0), oid(0)]);
         Some(row)
     };
-    catalog.routines.all().filter_map(row).collect()
+    Ok(catalog.routines.all().filter_map(row).collect())
 }
 
 pub(super) fn pg_cast_rows(catalog: &Catalog) -> impl Iterator<Item = Row> {

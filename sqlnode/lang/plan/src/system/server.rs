@@ -31,7 +31,7 @@ pub(super) const ROWS: &[TableDefinition] = &[
 ];
 
 fn pg_namespace(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let owner_oid = super::roles::owner_oids(context);
+    let owner_oid = super::roles::owner_oids(context)?;
     let row = |schema: &Schema| {
         let owner = owner_oid(&schema.owner);
         // These are PostgreSQL's initial privileges, for which `pg_dump` writes no GRANT or REVOKE.
@@ -123,7 +123,7 @@ static TYPE_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
 });
 
 fn pg_type(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    Ok(TYPE_ROWS.iter().cloned().chain(super::user_types::type_rows(catalog, &TYPE_ROWS, context)).collect())
+    Ok(TYPE_ROWS.iter().cloned().chain(super::user_types::type_rows(catalog, &TYPE_ROWS, context)?).collect())
 }
 
 fn rows_of_function(name: &str, context: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -148,7 +148,7 @@ fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 }
 
 fn pg_database(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let owner_oid = super::roles::owner_oids(context);
+    let owner_oid = super::roles::owner_oids(context)?;
     let row = |database: &Database| {
         vec![
             oid(database.id.0),
@@ -186,7 +186,8 @@ fn role_settings(settings: &[String]) -> Value {
     }
 }
 
-fn pg_roles(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_roles(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let valid_until = super::roles::expiries(catalog, context)?;
     let row = |role: Role| {
         let (id, root, login, settings) = (role.oid, role.superuser, role.login, role_settings(&role.settings));
         vec![
@@ -199,16 +200,17 @@ fn pg_roles(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             boolean(false),
             int4(role.connection_limit.unwrap_or(-1)),
             text("********"),
-            Value::Null,
+            valid_until(id),
             boolean(root),
             settings,
             oid(id),
         ]
     };
-    Ok(context.catalog.roles(context.store).into_iter().map(row).collect())
+    Ok(context.catalog.try_roles(context.store)?.into_iter().map(row).collect())
 }
 
-fn pg_authid(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_authid(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let valid_until = super::roles::expiries(catalog, context)?;
     let row = |role: Role| {
         let (id, name, root, login) = (role.oid, role.name, role.superuser, role.login);
         vec![
@@ -223,15 +225,15 @@ fn pg_authid(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             boolean(root),
             int4(role.connection_limit.unwrap_or(-1)),
             Value::Null,
-            Value::Null,
+            valid_until(id),
         ]
     };
-    Ok(context.catalog.roles(context.store).into_iter().map(row).collect())
+    Ok(context.catalog.try_roles(context.store)?.into_iter().map(row).collect())
 }
 
 /// Lists the default settings of each role and of each database.
 fn pg_db_role_setting(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let roles = context.catalog.roles(context.store).into_iter().filter(|role| !role.settings.is_empty());
+    let roles = context.catalog.try_roles(context.store)?.into_iter().filter(|role| !role.settings.is_empty());
     let of_databases = catalog.databases.by_id.values().filter(|it| !it.settings.is_empty()).map(|database| {
         let settings: Vec<_> = database.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
         vec![oid(database.id.0), oid(0), role_settings(&settings)]
@@ -244,7 +246,8 @@ fn pg_shadow(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     pg_user(catalog, context)
 }
 
-fn pg_user(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_user(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let valid_until = super::roles::expiries(catalog, context)?;
     let row = |role: Role| {
         let (id, root, settings) = (role.oid, role.superuser, role_settings(&role.settings));
         vec![
@@ -255,11 +258,11 @@ fn pg_user(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             boolean(false),
             boolean(root),
             text("********"),
-            Value::Null,
+            valid_until(id),
             settings,
         ]
     };
-    Ok(context.catalog.roles(context.store).into_iter().filter(|role| role.login).map(row).collect())
+    Ok(context.catalog.try_roles(context.store)?.into_iter().filter(|role| role.login).map(row).collect())
 }
 
 /// Converts a setting's value, such as `8MB` or `5s`, to a number in the setting's base unit.

@@ -51,12 +51,12 @@ const CATEGORY: usize = 7;
 const FORMAT_FUNCTIONS: std::ops::Range<usize> = 15..19;
 
 /// Returns the `pg_type` rows of these types and their arrays. A domain shares some columns with its `built_in` base.
-pub(super) fn type_rows(catalog: &Catalog, built_in: &[Row], context: &EvalContext<'_>) -> Vec<Row> {
+pub(super) fn type_rows(catalog: &Catalog, built_in: &[Row], context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let function = |name: &str| oid(type_support_function_oid(name));
     let [of_array, of_enum, of_record, of_domain] = ["array", "enum", "record", "domain"]
         .map(|kind| ["in", "out", "recv", "send"].map(|it| function(&format!("{kind}_{it}"))));
     let (subscript, analyze) = (function("array_subscript_handler"), function("array_typanalyze"));
-    let owner_oid = super::roles::owner_oids(context);
+    let owner_oid = super::roles::owner_oids(context)?;
     let row = |ty: &Type, owner: &str| {
         let (base, domain) = (ty.without_domain(), catalog.domain(ty));
         let (kind, category, mut formats) = match base.kind() {
@@ -92,7 +92,10 @@ pub(super) fn type_rows(catalog: &Catalog, built_in: &[Row], context: &EvalConte
         ]);
         Some(row)
     };
-    owned_types(catalog).flat_map(|(ty, owner)| [row(&ty, owner), row(&Type::array_of(ty), owner)]).flatten().collect()
+    Ok(owned_types(catalog)
+        .flat_map(|(ty, owner)| [row(&ty, owner), row(&Type::array_of(ty), owner)])
+        .flatten()
+        .collect())
 }
 
 /// Returns the `pg_constraint` rows of the domains.

@@ -90,13 +90,13 @@ impl Ddl<'_> {
             AlterAction::SetSchema(schema) => self.move_table(table, schema)?,
             AlterAction::Owner(owner) => {
                 table.owner = self.role_name(owner);
-                self.set_view_security(table, &[], false);
+                self.set_view_security(table, &[], false)?;
             }
             AlterAction::Options(options) => match &mut table.view {
                 Some(view) if !view.materialized => {
                     apply_view_options(Arc::make_mut(view), options)?;
                     require_updatable_for_check(view)?;
-                    self.set_view_security(table, options, false);
+                    self.set_view_security(table, options, false)?;
                 }
                 _ => self.set_storage_parameters(table, options, self.catalog.partitions.is_partitioned(table.id))?,
             },

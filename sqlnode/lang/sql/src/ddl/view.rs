@@ -132,7 +132,7 @@ impl Ddl<'_> {
         if flags.materialized {
             self.set_storage_parameters(&mut table, &create.options, false)?;
         }
-        self.set_view_security(&table, &create.options, true);
+        self.set_view_security(&table, &create.options, true)?;
         let writable = if flags.materialized { vec![] } else { self.binder().updatable_columns(&table) };
         let updatable = writable.contains(&true);
         if self.has_version_7() {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use rockpool_sql::{
-    Caches, DatabaseInfo, Direction, JobStep, Prepared, Result, Row, SchemaChangeMode, SessionInfo, Store, execute,
-    parse, prepare, set_schema_change_mode, take_started_job, use_privileges_of,
+    Caches, DatabaseInfo, Direction, JobStep, Prepared, Result, RoleChange, Row, SchemaChangeMode, SessionInfo, Store,
+    execute, parse, prepare, set_schema_change_mode, take_started_job, use_privileges_of,
 };
 use rockpool_stores::MemoryStore;
 
@@ -140,10 +140,12 @@ fn nothing_is_stored_that_an_older_node_would_ignore() {
         "ALTER TABLE t ENABLE ROW LEVEL SECURITY",
         "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC",
         "REVOKE pg_open_access FROM PUBLIC",
+        "CREATE VIEW v WITH (security_barrier) AS TABLE t",
+        "CREATE VIEW v WITH (security_invoker) AS TABLE t",
     ] {
         assert_eq!(state(db.run(&root, sql)), "55000", "{sql}");
     }
-    for sql in ["CREATE VIEW v WITH (security_barrier) AS TABLE t", "DROP POLICY IF EXISTS p ON t"] {
+    for sql in ["CREATE VIEW v WITH (security_barrier = off) AS TABLE t", "DROP POLICY IF EXISTS p ON t"] {
         assert_eq!(state(db.run(&root, sql)), "", "{sql}");
     }
 }
@@ -174,5 +176,32 @@ fn open_access_does_not_lend_the_owner_to_a_planted_check() {
     db.run(&ann, "ALTER TABLE child ADD CONSTRAINT c CHECK (peek() <> a::text) NOT VALID").unwrap();
     for sql in ["ALTER TABLE child VALIDATE CONSTRAINT c", "UPDATE own SET a = 2"] {
         assert_eq!(state(db.run(&ann, sql)), DENIED, "{sql}");
+    }
+}
+
+#[test]
+fn a_role_option_that_older_nodes_would_ignore_is_refused() {
+    let (db, root) = (Database::new(""), session("root"));
+    for (version, options, expected) in [
+        (6, "NOINHERIT", "55000"),
+        (6, "IN ROLE ann", "55000"),
+        (6, "NOCREATEDB VALID UNTIL 'infinity'", ""),
+        (7, "VALID UNTIL '2031-01-01'", "55000"),
+        (8, "VALID UNTIL '2031-01-01'", ""),
+    ] {
+        root.set_cluster_version(version);
+        let statement = &parse(&format!("CREATE ROLE eve {options}")).unwrap()[0];
+        assert_eq!(state(RoleChange::check(statement, &db.store, &root, &db.caches)), expected, "{options}");
+    }
+}
+
+#[test]
+fn an_unreadable_role_is_an_error() {
+    let mut db = Database::new("");
+    let pairs = db.store.scan(&[], &[u8::MAX], Direction::Forward).unwrap();
+    let keys = Vec::from_iter(pairs.flatten().map(|(key, _)| key).filter(|key| key.windows(3).any(|it| it == b"bob")));
+    keys.into_iter().for_each(|key| db.store.put(key, vec![u8::MAX]).unwrap());
+    for sql in ["TABLE pg_roles", "SELECT relowner FROM pg_class", "SELECT pg_has_role('bob', 'member')"] {
+        assert_eq!(state(db.run(&session("root"), sql)), "XX001", "{sql}");
     }
 }

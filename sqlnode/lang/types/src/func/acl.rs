@@ -12,7 +12,7 @@ use crate::error::{Result, SqlError, SqlState};
 
 /// Returns the grantor, grantee, keyword and grant option of each privilege in a list.
 fn explode(list: &Value, call: &Call<'_>) -> Result<impl Iterator<Item = [Value; 4]> + use<>> {
-    let roles = call.context.catalog.roles(call.context.store).into_iter().map(|role| (role.name, role.oid));
+    let roles = call.context.catalog.try_roles(call.context.store)?.into_iter().map(|role| (role.name, role.oid));
     let oids: BTreeMap<String, u32> = roles.chain([(AclItem::PUBLIC.to_owned(), 0)]).collect();
     let oid = |name: &str| {
         let missing = || SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"));
@@ -44,7 +44,7 @@ fn exploded_field<const AT: usize>(a: &[Value], call: &Call<'_>) -> Result<Rows>
 }
 
 fn make_item(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let roles = call.context.catalog.roles(call.context.store);
+    let roles = call.context.catalog.try_roles(call.context.store)?;
     let name = |oid: i64| match roles.iter().find(|role| i64::from(role.oid) == oid) {
         Some(role) => role.name.clone(),
         None if oid == 0 => AclItem::PUBLIC.to_owned(),

@@ -48,7 +48,7 @@ fn is_name_argument(ty: &Type) -> bool {
 
 /// Looks up a role by name or OID. Returns `None` for an unknown OID.
 fn resolve_role_arg(value: &Value, ty: &Type, call: &Call<'_>) -> Result<Option<Role>> {
-    let roles = call.context.catalog.roles(call.context.store);
+    let roles = call.context.catalog.try_roles(call.context.store)?;
     if is_name_argument(ty) {
         let name = text_arg(value);
         if name == "public" {
@@ -64,11 +64,11 @@ fn resolve_role_arg(value: &Value, ty: &Type, call: &Call<'_>) -> Result<Option<
 }
 
 /// Returns the session's current role.
-fn current_role(call: &Call<'_>) -> Role {
-    let roles = call.context.catalog.roles(call.context.store);
+fn current_role(call: &Call<'_>) -> Result<Role> {
+    let roles = call.context.catalog.try_roles(call.context.store)?;
     let name = call.context.user;
     let unknown = || Role { name: name.to_string(), login: true, ..Role::default() };
-    roles.into_iter().find(|role| role.name == name).unwrap_or_else(unknown)
+    Ok(roles.into_iter().find(|role| role.name == name).unwrap_or_else(unknown))
 }
 
 /// The arguments of a privilege function: the role, and the remaining values with their types.
@@ -78,7 +78,7 @@ type PrivilegeArguments<'a> = (Option<Role>, &'a [Value], &'a [Type]);
 fn split_role_arg<'a>(a: &'a [Value], needs: usize, call: &'a Call<'a>) -> Result<PrivilegeArguments<'a>> {
     match a.len() > needs {
         true => Ok((resolve_role_arg(&a[0], &call.types[0], call)?, &a[1..], &call.types[1..])),
-        false => Ok((Some(current_role(call)), a, call.types)),
+        false => Ok((Some(current_role(call)?), a, call.types)),
     }
 }
 

@@ -45,9 +45,12 @@ fn is_other_temporary_schema(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn role_name(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let oid = int_arg(&a[0]) as u32;
-    let roles = |store| call.context.catalog.roles(store).into_iter().find(|role| role.oid == oid);
+    let roles = |store| call.context.catalog.try_roles(store).map(|all| all.into_iter().find(|role| role.oid == oid));
     // Look among the roles that are known without the store first, and read the roles table only if that fails.
-    let found = roles(None).or_else(|| roles(call.context.store));
+    let found = match roles(None)? {
+        None => roles(call.context.store)?,
+        known => known,
+    };
     name_value(found.map_or_else(|| format!("unknown (OID={oid})"), |role| role.name))
 }
 

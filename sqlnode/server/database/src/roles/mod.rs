@@ -4,6 +4,8 @@
 //! A session acts as a role only while that same role exists and may log in; see `SessionRole`.
 
 mod description;
+mod expiry;
+mod last_superuser;
 mod quota;
 mod session_role;
 mod settings;
@@ -17,6 +19,7 @@ use rockpool_types::{DatabaseId, DatabaseStore};
 
 use crate::database::{Database, DbError, EngineExecutor, Tx, sql_error, time};
 pub use description::{describe, split_description};
+use last_superuser::{has_usable_superuser, lockout_error};
 pub use session_role::SessionRole;
 use verifier::ParamCounts;
 pub use verifier::Verifier;
@@ -45,11 +48,8 @@ pub const SCHEMA: &str = "
         settings text[]
     );
 ";
-/// Adds the newer columns of `system.roles`, on first use, to a cluster created by an earlier release.
-const ADD_NEWER_COLUMNS: &str = "
-    ALTER TABLE system.roles
-        ADD COLUMN IF NOT EXISTS connection_limit integer, ADD COLUMN IF NOT EXISTS settings text[]
-";
+/// The columns of `system.roles` that a cluster created by an early release gets on first use, with their types.
+const LIMIT_COLUMNS: [(&str, &str); 2] = [("connection_limit", "integer"), ("settings", "text[]")];
 
 /// Maximum number of roles sampled so that decoy verifiers have realistic parameters.
 const DECOY_SAMPLE_MAX: i64 = 256;
@@ -69,6 +69,7 @@ pub fn read_login_verifier(tx: &mut Tx<'_>, name: &str, secret: &Key) -> Result<
         "SELECT verifier FROM system.roles WHERE login AND verifier IS NOT NULL ORDER BY name LIMIT $1",
         &[Value::Int8(DECOY_SAMPLE_MAX)],
     )? {
+        // A damaged verifier fails only its own role's logins.
         if let Some(verifier) = Verifier::parse(row.text(0)?) {
             *param_counts.entry(verifier.params()).or_default() += 1;
         }
@@ -76,11 +77,14 @@ pub fn read_login_verifier(tx: &mut Tx<'_>, name: &str, secret: &Key) -> Result<
     Ok(known.unwrap_or_else(|| (Verifier::decoy(name, secret, &param_counts), false)))
 }
 
-/// Returns the verifier of a role that may log in, and whether it is a superuser.
+/// Returns the verifier of a role that may log in and whose password has not expired, and whether it is a superuser.
 pub fn verifier_of(tx: &mut Tx<'_>, name: &str) -> Result<Option<(Verifier, bool)>, DbError> {
-    let sql = "SELECT verifier, superuser FROM system.roles WHERE name = $1 AND login AND verifier IS NOT NULL";
-    let Some(row) = tx.query_opt(sql, &[Value::text(name)])? else { return Ok(None) };
-    Ok(Verifier::parse(row.text(0)?).zip(Some(row.bool(1)?)))
+    let sql = "SELECT verifier, superuser FROM system.roles r WHERE name = $1 AND login AND verifier IS NOT NULL
+               AND coalesce((to_jsonb(r) ->> 'valid_until')::timestamptz >= $2, true)";
+    let Some(row) = tx.query_opt(sql, &[Value::text(name), time(tx.now_us())])? else { return Ok(None) };
+    let damaged =
+        || SqlError::corrupted(format!("the stored password of role \"{name}\" is unreadable; set a new one"));
+    Ok(Some((Verifier::parse(row.text(0)?).ok_or_else(damaged)?, row.bool(1)?)))
 }
 
 /// Returns root's stored verifier, or `None` if its password was removed.
@@ -173,7 +177,15 @@ fn change_roles(
     verifier: Option<&str>,
 ) -> Result<&'static str, DbError> {
     let change = executor.with_store(|store, _, caches| RoleChange::check(parsed, store, session, caches))?;
-    write_role_rows(&mut executor.tx(), statement, verifier)?;
+    let mut had_superuser = false;
+    for name in &statement.names {
+        let stored = executor.with_store(|store, _, caches| rockpool_sql::stored_role(name, store, caches))?;
+        had_superuser |= stored.is_some_and(|it| it.role.superuser) && has_usable_superuser(executor)?;
+    }
+    write_role_rows(&mut executor.tx(), statement, verifier, change.valid_until())?;
+    if had_superuser && !has_usable_superuser(executor)? {
+        return Err(lockout_error().into());
+    }
     if let (Some(new), [old]) = (RoleChange::new_name(parsed), &statement.names[..]) {
         executor
             .tx()
@@ -212,15 +224,23 @@ fn check_name(name: &str, action: RoleAction) -> Result<(), SqlError> {
 }
 
 /// Changes the rows of a role statement that has been checked.
-fn write_role_rows(tx: &mut Tx<'_>, statement: &RoleStatement, verifier: Option<&str>) -> Result<(), DbError> {
+fn write_role_rows(
+    tx: &mut Tx<'_>,
+    statement: &RoleStatement,
+    verifier: Option<&str>,
+    valid_until: Option<&Value>,
+) -> Result<(), DbError> {
     for name in &statement.names {
         let key = [Value::text(name)];
         match statement.action {
-            RoleAction::Create if tx.query_opt("SELECT 1 FROM system.roles WHERE name = $1", &key)?.is_some() => {}
+            RoleAction::Create if tx.query_opt("SELECT 1 FROM system.roles WHERE name = $1", &key)?.is_some() => {
+                continue;
+            }
             RoleAction::Create => create_role(tx, name, statement, verifier)?,
             RoleAction::Alter => alter_role(tx, name, statement, verifier)?,
             RoleAction::Drop => tx.execute("DELETE FROM system.roles WHERE name = $1", &key).map(drop)?,
         }
+        valid_until.map_or(Ok(()), |until| expiry::set_expiry(tx, name, until.clone()))?;
     }
     Ok(())
 }
@@ -257,7 +277,7 @@ fn alter_role(tx: &mut Tx<'_>, name: &str, statement: &RoleStatement, verifier: 
         tx.execute("UPDATE system.roles SET superuser = $2 WHERE name = $1", &[name.clone(), Value::Bool(superuser)])?;
     }
     if let Some(setting) = &statement.setting {
-        ensure_newer_columns(tx)?;
+        ensure_limit_columns(tx)?;
         let row = tx.query_one("SELECT settings FROM system.roles WHERE name = $1", std::slice::from_ref(&name))?;
         let settings = match settings::apply_setting_change(&settings::strings_from_array(row.value(0)?), setting)? {
             settings if settings.is_empty() => Value::Null,
@@ -271,17 +291,31 @@ fn alter_role(tx: &mut Tx<'_>, name: &str, statement: &RoleStatement, verifier: 
 /// Applies a `CONNECTION LIMIT` clause. No limit is stored as NULL.
 fn set_connection_limit(tx: &mut Tx<'_>, name: &str, statement: &RoleStatement) -> Result<(), DbError> {
     let Some(limit) = statement.connection_limit else { return Ok(()) };
-    ensure_newer_columns(tx)?;
+    ensure_limit_columns(tx)?;
     let limit = if limit < 0 { Value::Null } else { Value::Int4(limit) };
     tx.execute("UPDATE system.roles SET connection_limit = $2 WHERE name = $1", &[Value::text(name), limit])?;
     Ok(())
 }
 
+/// Adds all the columns of `system.roles` that are otherwise added on first use.
 pub fn ensure_newer_columns(tx: &mut Tx<'_>) -> Result<(), DbError> {
-    let known = "SELECT 1 FROM information_schema.columns
-                 WHERE table_schema = 'system' AND table_name = 'roles' AND column_name = 'settings'";
-    match tx.query_opt(known, &[])? {
-        Some(_) => Ok(()),
-        None => tx.execute_script(ADD_NEWER_COLUMNS),
+    ensure_limit_columns(tx)?;
+    ensure_column(tx, expiry::COLUMN)
+}
+
+fn ensure_limit_columns(tx: &mut Tx<'_>) -> Result<(), DbError> {
+    LIMIT_COLUMNS.into_iter().try_for_each(|column| ensure_column(tx, column))
+}
+
+fn ensure_column(tx: &mut Tx<'_>, (name, ty): (&str, &str)) -> Result<(), DbError> {
+    match has_column(tx, name)? {
+        true => Ok(()),
+        false => tx.execute_script(&format!("ALTER TABLE system.roles ADD COLUMN IF NOT EXISTS {name} {ty}")),
     }
+}
+
+fn has_column(tx: &mut Tx<'_>, name: &str) -> Result<bool, DbError> {
+    let sql = "SELECT 1 FROM information_schema.columns
+               WHERE table_schema = 'system' AND table_name = 'roles' AND column_name::text = $1";
+    Ok(tx.query_opt(sql, &[Value::text(name)])?.is_some())
 }

@@ -228,10 +228,20 @@ impl Ddl<'_> {
     }
 
     /// Stores the security options of a view that is defined (`replaces` the earlier ones) or altered.
-    pub(in crate::ddl) fn set_view_security(&mut self, view: &Table, options: &[RelationOption], replaces: bool) {
-        // Earlier releases accept these options, and no view lends privileges until there are grants.
-        if view.view.is_none() || self.runtime.session.require_version(7, "a view option").is_err() {
-            return;
+    pub(in crate::ddl) fn set_view_security(
+        &mut self,
+        view: &Table,
+        options: &[RelationOption],
+        replaces: bool,
+    ) -> Result<()> {
+        if view.view.is_none() {
+            return Ok(());
+        }
+        let is_on = |value: &String| matches!(value.to_lowercase().as_str(), "true" | "on" | "1");
+        if let Err(error) = self.runtime.session.require_version(7, "this view option") {
+            let is_needed =
+                options.iter().any(|(name, value)| name.starts_with("security_") && value.as_ref().is_some_and(is_on));
+            return if is_needed { Err(error) } else { Ok(()) };
         }
         let object = Securable::table(view);
         let is_foreign = self.authority().membership_in(&view.owner).is_none();
@@ -240,7 +250,7 @@ impl Ddl<'_> {
             (entry.security_invoker, entry.security_barrier) = (None, None);
         }
         for (name, value) in options {
-            let on = value.as_ref().map(|value| matches!(value.to_lowercase().as_str(), "true" | "on" | "1"));
+            let on = value.as_ref().map(is_on);
             match name.as_str() {
                 "security_invoker" => entry.security_invoker = on,
                 "security_barrier" => entry.security_barrier = on,
@@ -251,6 +261,7 @@ impl Ddl<'_> {
         if is_foreign {
             entry.security_invoker = Some(true);
         }
+        Ok(())
     }
 }
 

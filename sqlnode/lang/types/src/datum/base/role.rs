@@ -26,7 +26,7 @@ pub(crate) fn find(text: &str, catalog: &dyn CatalogLookup, store: Option<&dyn S
         Some([(name, _)]) => name.clone(),
         _ => return Err(SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")),
     };
-    match (catalog.roles(store).into_iter().find(|role| Some(role.oid) == oid || role.name == name), oid) {
+    match (catalog.try_roles(store)?.into_iter().find(|role| Some(role.oid) == oid || role.name == name), oid) {
         (Some(role), _) => Ok(Value::bytes([&role.oid.to_be_bytes()[..], role.name.as_bytes()].concat())),
         (None, Some(oid)) if store.is_some() || oid == 0 => Ok(Value::bytes(oid.to_be_bytes())),
         _ if store.is_none() => {
