@@ -4,8 +4,10 @@ use std::ffi::c_int;
 use std::io::Write;
 use std::process::ExitCode;
 
+use rockpool_budget::CountingAllocator;
+
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: CountingAllocator<mimalloc::MiMalloc> = CountingAllocator(mimalloc::MiMalloc);
 
 unsafe extern "C" {
     safe fn _exit(status: c_int) -> !;

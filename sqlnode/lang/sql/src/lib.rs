@@ -82,6 +82,8 @@ pub use rockpool_catalog::{
     table_key_range, table_lock_mode, table_of_key,
 };
 pub use rockpool_parser::copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
+#[doc(hidden)]
+pub use rockpool_parser::parse_with_limits;
 pub use rockpool_parser::{
     DeclareCursor, Discard, FetchCursor, FetchDirection, Isolation, RoleAction, RoleSetting, RoleStatement, SetValue,
     Statement, StatementKind, parse, parse_with_budget,

@@ -409,14 +409,14 @@ pub struct EvalContext<'a> {
 }
 
 impl<'a> EvalContext<'a> {
-    /// Fails with SQLSTATE `57014` if the statement was cancelled. Call this in loops that can run long relative to
-    /// their input size.
+    /// Fails if the statement was cancelled (`57014`) or has exceeded its budget. Call this in loops that can run long
+    /// relative to their input size.
     #[inline]
     pub fn check_cancel(&self) -> Result<()> {
         if self.cancel.is_some_and(|flag| flag.load(Ordering::Relaxed)) {
-            return Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"));
+            return Err(rockpool_budget::Exceeded::Cancelled.into());
         }
-        Ok(())
+        Ok(rockpool_budget::check()?)
     }
 
     /// Returns the server's sessions, or `None` outside a server.

@@ -241,6 +241,26 @@ pub struct ErrorFields {
     pub routine: Option<&'static str>,
 }
 
+impl From<rockpool_budget::Exceeded> for SqlError {
+    fn from(exceeded: rockpool_budget::Exceeded) -> Self {
+        use rockpool_budget::Exceeded;
+        let too_complex = |message: &str| {
+            SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message)
+                .with_hint("Nest fewer expressions, queries or calls.")
+        };
+        match exceeded {
+            Exceeded::Stack => too_complex("stack depth limit exceeded"),
+            Exceeded::Steps => too_complex("statement is too complex for its length"),
+            Exceeded::Cancelled => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
+            Exceeded::Memory { message, hint } => {
+                let mut error = SqlError::new(SqlState::OUT_OF_MEMORY, message);
+                error.hint = hint;
+                error
+            }
+        }
+    }
+}
+
 /// A `Result` whose error type defaults to [`SqlError`].
 pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 

@@ -1,5 +1,6 @@
 //! A frozen copy of a transaction, for a query that goes on running while the transaction does other work.
 
+use rockpool_budget::uncounted;
 use rockpool_engine::{ReadSet, Timestamp, Transaction, TransactionScan};
 use rockpool_session::LockingMode;
 use rockpool_types::{DatabaseId, Direction, Savepoint, Scan, Scratch, Store, StoreError, ValueScan};
@@ -12,6 +13,7 @@ pub struct StoreSnapshot {
     inner: Transaction,
     database: DatabaseId,
     /// False under READ COMMITTED, where the rows that a query finds do not enter the read set.
+    /// Another thread takes the reads, so they are not counted for this one.
     tracks_reads: bool,
 }
 
@@ -33,13 +35,13 @@ impl StoreSnapshot {
 
     /// Removes and returns what was read since the last call.
     pub fn take_reads(&self) -> SnapshotReads {
-        SnapshotReads { reads: self.inner.take_reads(), read_timestamp: self.inner.read_timestamp() }
+        SnapshotReads { reads: uncounted(|| self.inner.take_reads()), read_timestamp: self.inner.read_timestamp() }
     }
 
     /// Records the whole range at once, since the transaction may commit while the scan is still open.
     fn scan_stored(&self, start: &[u8], end: &[u8], direction: Direction) -> TransactionScan<'_> {
         if self.tracks_reads {
-            self.inner.note_span(start, end);
+            uncounted(|| self.inner.note_span(start, end));
         }
         self.inner.peek_scan(start, end, engine_direction(direction))
     }
@@ -98,7 +100,7 @@ impl Store for &StoreSnapshot {
 
     fn note(&self, key: &[u8]) -> Result<(), StoreError> {
         if self.tracks_reads {
-            self.inner.note_read(&self.database.stored_key(key));
+            uncounted(|| self.inner.note_read(&self.database.stored_key(key)));
         }
         Ok(())
     }

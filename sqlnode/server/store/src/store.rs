@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use rockpool_budget::{count_elsewhere, uncounted};
 use rockpool_engine::{
     LockCall, LockMark, LockOutcome, LockStatus, RowLocks, ScratchMap, Timestamp, Transaction, TransactionScan,
 };
@@ -362,7 +363,9 @@ impl Store for EngineStore {
             let held = read_locks.entry(key.to_vec()).or_insert(strength);
             *held = std::cmp::max_by_key(*held, strength, |it| engine_lock_strength(*it));
         }
-        match self.locks.borrow_mut().want_with_intention(&key, engine_lock_strength(strength), need, writes) {
+        match uncounted(|| {
+            self.locks.borrow_mut().want_with_intention(&key, engine_lock_strength(strength), need, writes)
+        }) {
             Ok(LockStatus::Yes) => Ok(RowLockStatus::Yes),
             Ok(LockStatus::No) => Ok(RowLockStatus::No),
             Ok(LockStatus::Skipped) => Ok(RowLockStatus::Skipped),
@@ -376,12 +379,12 @@ impl Store for EngineStore {
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
         let key = self.prepare_write(key);
-        self.inner.put(key, value).map_err(store_error)
+        buffer(key.capacity() + value.capacity(), || self.inner.put(key, value)).map_err(store_error)
     }
 
     fn delete(&mut self, key: Vec<u8>) -> Result<(), StoreError> {
         let key = self.prepare_write(key);
-        self.inner.delete(key).map_err(store_error)
+        buffer(key.capacity(), || self.inner.delete(key)).map_err(store_error)
     }
 
     fn savepoint(&mut self) -> Savepoint {
@@ -390,8 +393,14 @@ impl Store for EngineStore {
 
     fn rollback_to(&mut self, savepoint: Savepoint) {
         self.peeked.take();
-        self.inner.rollback_to(rockpool_engine::Savepoint(savepoint.0));
+        uncounted(|| self.inner.rollback_to(rockpool_engine::Savepoint(savepoint.0)));
     }
+}
+
+/// Moves data into a buffer of the engine. Those have limits of their own, so the statement's budget leaves them out.
+fn buffer<T>(moved_bytes: usize, write: impl FnOnce() -> T) -> T {
+    count_elsewhere(moved_bytes as isize);
+    uncounted(write)
 }
 
 pub(crate) fn sql_scan(scan: TransactionScan<'_>) -> Scan<'_> {

@@ -31,6 +31,7 @@ mod rust_client;
 mod schema_jobs;
 mod service;
 mod sql;
+mod sql_budget;
 mod stored_messages;
 mod tolerant_input;
 mod version_and_help;

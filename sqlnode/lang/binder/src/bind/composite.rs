@@ -10,6 +10,9 @@ use super::record::has_starred_field;
 use super::select::unnested;
 use super::user_type::without_domain;
 
+/// Wider rows are ordered by a CASE. No index matches that, but the expansion with OR is quadratic.
+const EXPANDED_FIELDS_MAX: usize = 32;
+
 fn too_many_dimensions(dimensions: usize) -> SqlError {
     let message =
         format!("number of array dimensions ({dimensions}) exceeds the maximum allowed ({ARRAY_DIMENSIONS_MAX})");
@@ -63,8 +66,19 @@ impl Binder<'_> {
         if op == CompareOp::NotEq {
             return Ok(Some(not(Expr::And(equal))));
         }
-        // Expand `(a, b) < (x, y)` to `a < x OR a = x AND b < y`.
         let strict = if matches!(op, CompareOp::Lt | CompareOp::LtEq) { "<" } else { ">" };
+        if lefts.len() > EXPANDED_FIELDS_MAX {
+            let mut branches = Vec::new();
+            for ((left, right), equal) in lefts.iter().zip(&rights).zip(equal) {
+                branches.push((
+                    not(Expr::IsTruth(Box::new(equal), true)),
+                    self.bind_field_comparison(left, strict, right)?,
+                ));
+            }
+            let otherwise = Box::new(Expr::boolean(op.is_satisfied_by(std::cmp::Ordering::Equal)));
+            return Ok(Some(Expr::Case { branches, otherwise, ty: Type::Bool }));
+        }
+        // Expand `(a, b) < (x, y)` to `a < x OR a = x AND b < y`.
         let mut any = Vec::new();
         for at in 0..lefts.len() {
             let symbol = if at + 1 == lefts.len() { op.symbol() } else { strict };

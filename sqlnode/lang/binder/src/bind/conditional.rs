@@ -1,23 +1,58 @@
-//! Binds CASE and NULLIF.
+//! Binds CASE, NULLIF and BETWEEN, which use an operand more than once.
 
 use rockpool_plan::{Expr, Intrinsic, Position};
-use rockpool_types::{CastContext, Result, Type};
+use rockpool_types::{CastContext, Result, Type, TypeCategory};
 use sqlparser::ast;
 
 use super::Binder;
+use super::expr::row_fields;
+use super::record::has_starred_field;
 
-/// Evaluates the operand that [`Binder::take_volatile`] took, and then `body`.
+/// A larger operand is evaluated once. A smaller one is copied, so that indexes can match it.
+const COPIED_NODES_MAX: usize = 128;
+
+/// Evaluates the operand that [`Binder::take_shared`] took, and then `body`.
 fn with_operand(operand: Option<Expr>, body: Expr) -> Expr {
     let Some(operand) = operand else { return body };
     let ty = body.ty();
     Expr::intrinsic(Intrinsic::Let, vec![operand, body], ty)
 }
 
+/// Text is always copied, since a placeholder would lose its collation.
+fn is_too_large_to_copy(operand: &Expr) -> bool {
+    use TypeCategory::{Boolean, DateTime, Numeric, Timespan};
+    matches!(operand.ty().category(), Boolean | Numeric | DateTime | Timespan)
+        && operand.node_count() > COPIED_NODES_MAX
+}
+
 impl Binder<'_> {
-    /// Replaces a volatile operand with a placeholder, which can be copied. A stored expression has no such form.
-    fn take_volatile(&self, operand: &mut Expr) -> Option<Expr> {
-        let placeholder = (self.is_in_statement && operand.is_volatile()).then(|| Expr::Element(0, operand.ty()))?;
+    /// Replaces a volatile or large operand with a placeholder, which can be copied. A stored expression has no such form.
+    fn take_shared(&self, operand: &mut Expr) -> Option<Expr> {
+        let is_shared = self.is_in_statement && (operand.is_volatile() || is_too_large_to_copy(operand));
+        let placeholder = is_shared.then(|| Expr::Element(0, operand.ty()))?;
         Some(std::mem::replace(operand, placeholder))
+    }
+
+    /// Binds an operand again, unless it is already shared.
+    fn rebind(&mut self, operand: &ast::Expr, shared: Option<&Expr>) -> Result<Expr> {
+        shared.map_or_else(|| self.bind_expr(operand), |shared| Ok(Expr::Element(0, shared.ty())))
+    }
+
+    pub(super) fn bind_between(&mut self, operand: &ast::Expr, low: &ast::Expr, high: &ast::Expr) -> Result<Expr> {
+        if row_fields(operand).is_some() || has_starred_field(operand) {
+            let low = self.bind_comparison(operand, &ast::BinaryOperator::GtEq, low)?;
+            return Ok(Expr::And(vec![low, self.bind_comparison(operand, &ast::BinaryOperator::LtEq, high)?]));
+        }
+        let (position, mut shared, mut tests) = (self.expr_position(operand), None, Vec::new());
+        for (symbol, bound) in [(">=", low), ("<=", high)] {
+            let mut left = self.rebind(operand, shared.as_ref())?;
+            if is_too_large_to_copy(&left) {
+                shared = self.take_shared(&mut left);
+            }
+            let right = (self.bind_expr(bound)?, self.expr_position(bound));
+            tests.push(self.resolve_binary_operator(symbol, (left, position), right)?);
+        }
+        Ok(with_operand(shared, Expr::And(tests)))
     }
 
     pub(super) fn bind_case(
@@ -26,10 +61,10 @@ impl Binder<'_> {
         conditions: &[ast::CaseWhen],
         otherwise: Option<&ast::Expr>,
     ) -> Result<Expr> {
-        let (mut branches, mut volatile) = (Vec::new(), None);
+        let (mut branches, mut shared) = (Vec::new(), None);
         for branch in conditions {
             let when = match operand {
-                Some(operand) => self.bind_case_test(operand, &branch.condition, &mut volatile)?,
+                Some(operand) => self.bind_case_test(operand, &branch.condition, &mut shared)?,
                 None => self.bind_expr(&branch.condition)?,
             };
             let when = self.coerce_to_boolean(when, "CASE/WHEN")?;
@@ -48,17 +83,17 @@ impl Binder<'_> {
         for (when, then, pos) in branches {
             bound.push((when, self.coerce(then, &ty, CastContext::Implicit, pos)?));
         }
-        Ok(with_operand(volatile, Expr::Case { branches: bound, otherwise, ty }))
+        Ok(with_operand(shared, Expr::Case { branches: bound, otherwise, ty }))
     }
 
-    fn bind_case_test(&mut self, operand: &ast::Expr, value: &ast::Expr, volatile: &mut Option<Expr>) -> Result<Expr> {
-        let (mut left, right) = (self.bind_expr(operand)?, self.bind_expr(value)?);
-        *volatile = self.take_volatile(&mut left);
+    fn bind_case_test(&mut self, operand: &ast::Expr, value: &ast::Expr, shared: &mut Option<Expr>) -> Result<Expr> {
+        let (mut left, right) = (self.rebind(operand, shared.as_ref())?, self.bind_expr(value)?);
+        *shared = shared.take().or_else(|| self.take_shared(&mut left));
         self.resolve_binary_operator("=", (left, self.expr_position(operand)), (right, self.expr_position(value)))
     }
 
     pub(super) fn bind_nullif(&mut self, (mut left, pos): (Expr, Position), right: (Expr, Position)) -> Result<Expr> {
-        let volatile = self.take_volatile(&mut left);
+        let shared = self.take_shared(&mut left);
         self.charge_expr_memory(&left)?;
         let equal = self.resolve_binary_operator("=", (left.clone(), pos), right)?;
         let compared = equal.children().first().map_or_else(|| left.ty(), |operand| operand.ty());
@@ -75,6 +110,6 @@ impl Binder<'_> {
         let left = self.coerce(left, &ty, CastContext::Implicit, pos)?;
         let otherwise = Box::new(self.default_to_text(left)?);
         let ty = otherwise.ty();
-        Ok(with_operand(volatile, Expr::Case { branches: vec![(equal, Expr::null(ty.clone()))], otherwise, ty }))
+        Ok(with_operand(shared, Expr::Case { branches: vec![(equal, Expr::null(ty.clone()))], otherwise, ty }))
     }
 }

@@ -13,6 +13,7 @@ use super::{Aggregates, Binder, position_of};
 
 impl Binder<'_> {
     pub(super) fn expr_position(&self, ast: &ast::Expr) -> Position {
+        rockpool_budget::checkpoint();
         self.position(ast.span()).into()
     }
 
@@ -20,6 +21,7 @@ impl Binder<'_> {
     pub(super) fn bind_expr(&mut self, ast: &ast::Expr) -> Result<Expr> {
         /// A recursive call takes about as much stack as this many links of an operator chain.
         const CALL_DEPTH: usize = 8;
+        rockpool_budget::step();
         let (outer_depth, mut operand) = (self.expr_depth, ast);
         self.expr_depth += CALL_DEPTH;
         while let ast::Expr::BinaryOp { left, .. } = operand {
@@ -72,11 +74,7 @@ impl Binder<'_> {
                 let found = self.bind_quantified_subquery(expr, "=", subquery, false, pos)?;
                 Ok(negate_if(found, *negated))
             }
-            Ast::Between { expr, negated, low, high } => {
-                let low = self.bind_comparison(expr, &BinaryOperator::GtEq, low)?;
-                let high = self.bind_comparison(expr, &BinaryOperator::LtEq, high)?;
-                Ok(negate_if(Expr::And(vec![low, high]), *negated))
-            }
+            Ast::Between { expr, negated, low, high } => Ok(negate_if(self.bind_between(expr, low, high)?, *negated)),
             Ast::Like { negated, any: false, expr, pattern, escape_char } => {
                 self.bind_like(if *negated { "!~~" } else { "~~" }, expr, pattern, escape_char.as_deref(), ast)
             }
@@ -354,7 +352,7 @@ impl Binder<'_> {
     }
 
     /// Compares two row constructors field by field, or else two values.
-    fn bind_comparison(&mut self, left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Result<Expr> {
+    pub(super) fn bind_comparison(&mut self, left: &ast::Expr, op: &BinaryOperator, right: &ast::Expr) -> Result<Expr> {
         self.bind_row_comparison(left, op, right)?.map_or_else(|| self.bind_compare(left, &op.to_string(), right), Ok)
     }
 

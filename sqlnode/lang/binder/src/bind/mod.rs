@@ -8,7 +8,7 @@
 //!   expr                 scalar expressions
 //!   system_columns       `tableoid`, `ctid` and `xmax`
 //!   column_notation      `row.f` for `f(row)`, and the reverse
-//!   conditional          CASE and NULLIF
+//!   conditional          CASE, NULLIF and BETWEEN
 //!   call                 functions and aggregates
 //!   named_arguments      calls such as `f(a => 1)`
 //!   ordered_set          aggregates with WITHIN GROUP
@@ -115,6 +115,10 @@ const PARAMS_MAX: usize = 65_535;
 /// exponentially.
 const CTE_BINDINGS_MAX: usize = 1_000;
 
+/// How many expressions may be bound. Some forms bind an operand several times, which nesting makes exponential.
+const STEPS_MIN: usize = 50_000;
+const STEPS_PER_BYTE: usize = 32;
+
 /// Estimated memory per node of an expression that is copied.
 const EXPR_MEMORY_BYTES: usize = 128;
 
@@ -182,7 +186,7 @@ pub struct Binder<'a> {
     columns_charged: u32,
     next_cte: usize,
     /// Number of CTE bindings so far. A correlated CTE is bound, and counted, at every reference.
-    ctes_bound: usize,
+    pub ctes_bound: usize,
     /// Ids of the CTEs that reference themselves.
     recursive: std::collections::BTreeSet<usize>,
     /// Number of enclosing expression subqueries and shared CTEs, none of which may read an outer working table.
@@ -269,6 +273,7 @@ impl<'a> Binder<'a> {
         source: &'a Source,
         hints: &[Option<Type>],
     ) -> Self {
+        rockpool_budget::allow_steps(STEPS_MIN + STEPS_PER_BYTE * source.text().len());
         Binder {
             catalog,
             session,
@@ -351,6 +356,7 @@ impl<'a> Binder<'a> {
     }
 
     fn new_column_id(&mut self) -> ColumnId {
+        rockpool_budget::checkpoint();
         self.next_column += 1;
         ColumnId(self.next_column)
     }
@@ -371,6 +377,7 @@ impl<'a> Binder<'a> {
 
     /// Calls `run` one subquery level deeper, or fails at the nesting limit.
     fn with_subquery_depth<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        rockpool_budget::step();
         if self.depth >= QUERY_DEPTH_MAX {
             let message = "statement is nested too deeply";
             let hint = format!("At most {QUERY_DEPTH_MAX} levels of nested subqueries are allowed.");

@@ -13,6 +13,8 @@ use super::{
     Aggregates, Binder, BoundQuery, CTE_BINDINGS_MAX, Cte, OuterQuery, OutputColumn, Scope, SharedCte, SharedRows,
 };
 
+/// More CTEs can form a chain that is too long to drop on a thread's own stack.
+const SHALLOW_CTES_MAX: usize = 16;
 /// The assumed number of rows that a data-modifying CTE returns.
 const RETURNING_ROWS_ESTIMATE: f64 = 10.0;
 
@@ -151,6 +153,9 @@ impl Binder<'_> {
     /// Counts one CTE binding against the statement's limit.
     pub(super) fn charge_cte_limit(&mut self) -> Result<()> {
         self.ctes_bound += 1;
+        if self.ctes_bound > SHALLOW_CTES_MAX {
+            rockpool_budget::require_large_stack();
+        }
         if self.ctes_bound > CTE_BINDINGS_MAX {
             let message =
                 format!("a statement may have at most {CTE_BINDINGS_MAX} WITH queries, counting each reference");

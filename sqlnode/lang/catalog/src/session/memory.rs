@@ -9,7 +9,7 @@
 //!
 //! A reservation is charged to its own account and to all ancestors. The first account with too little left fails it
 //! with SQLSTATE 53200. A reservation is a [`MemoryReservation`] guard, stored next to the data that it covers and
-//! released on drop. Sizes are conservative estimates.
+//! released on drop. Sizes are estimates, and `budget` charges what a running statement uses beyond them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -74,8 +74,12 @@ impl MemoryBudget {
 
     /// Reserves memory until the returned guard is dropped.
     pub fn hold(&self, bytes: usize) -> Result<MemoryReservation> {
-        self.reserve_bytes(bytes)?;
-        Ok(MemoryReservation { memory: self.clone(), bytes })
+        let mut held = self.empty_reservation();
+        held.resize(bytes).map(|()| held)
+    }
+
+    pub(super) fn empty_reservation(&self) -> MemoryReservation {
+        MemoryReservation { memory: self.clone(), bytes: 0 }
     }
 
     /// Returns the number of bytes currently reserved.
@@ -139,6 +143,7 @@ impl MemoryReservation {
             Some(more) => self.memory.reserve_bytes(more)?,
             None => self.memory.release(self.bytes - bytes),
         }
+        rockpool_budget::count_elsewhere(bytes.wrapping_sub(self.bytes) as isize);
         self.bytes = bytes;
         Ok(())
     }
@@ -146,7 +151,10 @@ impl MemoryReservation {
 
 impl Drop for MemoryReservation {
     fn drop(&mut self) {
-        self.memory.release(self.bytes);
+        if self.bytes > 0 {
+            self.memory.release(self.bytes);
+            rockpool_budget::count_elsewhere(self.bytes.wrapping_neg() as isize);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Time and randomness are inputs. The crate reads no clock or system RNG, so a run can be reproduced from its seed.
 
+mod budget;
 mod cluster_version;
 mod copy_step;
 mod cursor_list;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rockpool_budget::deeper;
 use rockpool_catalog::Sequence;
 use rockpool_catalog::sequences::{self, SequenceRequest};
 use rockpool_catalog::session::{Row, lock_session_state};
@@ -14,9 +15,6 @@ use super::{Context, Frame};
 
 /// Maximum nesting depth of records. Each level doubles the quotes and backslashes in their text form.
 const RECORD_DEPTH_MAX: usize = 12;
-/// Operator chains nest calls over a thousand deep. With less stack than this left, a call moves to a new segment.
-const STACK_RESERVE_BYTES: usize = 512 << 10;
-const STACK_SEGMENT_BYTES: usize = 4 << 20;
 
 /// Checks that these values may be the fields of a record.
 pub fn check_record_depth(values: &[Value]) -> Result<()> {
@@ -124,9 +122,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         })?,
         Expr::Column { slot, .. } => env.value_at(*slot).cloned().ok_or_else(unresolved_slot_error)?,
         // As in PostgreSQL, errors caused by row values carry no position in the SQL text.
-        Expr::Call { function, args, .. } => {
-            stacker::maybe_grow(STACK_RESERVE_BYTES, STACK_SEGMENT_BYTES, || eval_call(function, args, env, ctx))?
-        }
+        Expr::Call { function, args, .. } => deeper(|| eval_call(function, args, env, ctx))?,
         Expr::Intrinsic { op, args, .. } if matches!(**op, Intrinsic::Let) => {
             return eval_let(&args[0], &args[1], env, ctx);
         }
@@ -139,7 +135,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
                     false => Value::Bool(op.is_satisfied_by(left.cmp(right))),
                 });
             }
-            let left = eval(left, env, ctx)?;
+            let left = deeper(|| eval(left, env, ctx))?;
             if left.is_null() {
                 return Ok(Value::Null);
             }
@@ -153,7 +149,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
             return super::domain::eval_checked_cast(expr, to, *context, env, ctx);
         }
         Expr::Cast { expr, to, context, position } => {
-            let value = eval(expr, env, ctx)?;
+            let value = deeper(|| eval(expr, env, ctx))?;
             rockpool_types::cast(&value, &expr.ty(), to, *context, &ctx.eval)
                 .map_err(|error| match expr.as_ref() {
                     Expr::Constant(..) => error.at(position.get()),

@@ -97,6 +97,7 @@ fn concat_row_streams<'a>(
 
 /// Opens a plan as a row stream.
 pub(super) fn open_plan<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Rows<'a>> {
+    rockpool_budget::check()?;
     if ctx.runtime.row_counts.borrow().is_none() {
         return open_operator(plan, frame, ctx);
     }

@@ -16,6 +16,7 @@ pub(super) fn open_reader<'a>(
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
 ) -> Result<Reader<'a>> {
+    rockpool_budget::check()?;
     let is_counting = ctx.runtime.row_counts.borrow().is_some();
     match plan {
         Plan::Scan(scan) if !is_counting => scan::open_scan(scan, frame, ctx),

@@ -24,6 +24,7 @@ const INVERTED_SELECTIVITY: f64 = 0.005;
 impl Estimator<'_> {
     /// Estimates one run of a plan.
     pub(super) fn estimate(&self, plan: &Plan) -> Estimate {
+        rockpool_budget::checkpoint();
         let inputs: Vec<Estimate> = plan.inputs().into_iter().map(|input| self.estimate(input)).collect();
         let (read, cost) = inputs.iter().fold((0.0, 0.0), |(rows, cost), input| (rows + input.rows, cost + input.cost));
         let rows = match plan {

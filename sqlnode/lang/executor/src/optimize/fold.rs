@@ -96,6 +96,7 @@ fn rewrite_as_comparison(expr: &mut Expr) -> bool {
 
 /// Evaluates a constant expression. On error it is left unchanged, to fail at run time only if it is reached.
 fn try_evaluate(expr: &mut Expr, ctx: &Context<'_>) {
+    rockpool_budget::checkpoint();
     if let Ok(value) = eval_constant(expr, ctx) {
         *expr = Expr::Constant(value, expr.ty());
     }

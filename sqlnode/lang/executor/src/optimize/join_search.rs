@@ -151,6 +151,7 @@ impl JoinSearch<'_> {
 
     /// Estimates the cheapest way to join two trees in this order, if that is allowed.
     fn join(&mut self, left: &JoinTree, right: &JoinTree) -> Option<(Estimate, Method)> {
+        rockpool_budget::checkpoint();
         let (outer, inner) = (left.estimate, right.estimate);
         let read_once = |has_hash_key: bool, stored: f64| {
             let tests = if has_hash_key { outer.rows + inner.rows } else { outer.rows * inner.rows };

@@ -91,6 +91,7 @@ struct FlattenedJoins {
 }
 
 fn flatten_joins(plan: Plan, parts: &mut FlattenedJoins) {
+    rockpool_budget::checkpoint();
     match plan {
         Plan::Join(mut join) if is_reorderable(&join) && join.kind.is_semi_or_anti() => {
             flatten_joins(std::mem::replace(&mut join.left, Plan::single_empty_row()), parts);

@@ -239,6 +239,7 @@ fn estimate_path_rows(index: &rockpool_catalog::Index, path: &rockpool_plan::Key
 
 /// Estimates an operator's row count from the shape of the plan.
 fn estimate_row_count(plan: &Plan) -> f64 {
+    rockpool_budget::checkpoint();
     use rockpool_plan::{Access, JoinKind, Strategy};
     match plan {
         Plan::Rows { rows, .. } => rows.len() as f64,

@@ -54,6 +54,7 @@ pub(super) fn plain_column_sort_key(key: &SortKey) -> Option<(ColumnId, KeyOrder
 
 /// Tries to make a plan return rows in the wanted order without sorting. Returns true on success.
 pub(super) fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, KeyOrder)], limited: bool) -> bool {
+    rockpool_budget::checkpoint();
     match plan {
         Plan::Filter { input, .. } => try_use_index_order(input, wanted, limited),
         Plan::Project { input, columns } => {

@@ -26,6 +26,7 @@ pub(super) fn reads_outer_column(expr: &Expr, outside: &OuterColumns) -> bool {
 /// Moves the conditions that read `outside` columns from a plan to `pulled`, where possible. The returned plan still
 /// outputs the columns that those conditions need.
 pub(super) fn pull_up_conditions(plan: Plan, outside: &OuterColumns, pulled: &mut Vec<Expr>) -> Plan {
+    rockpool_budget::checkpoint();
     let volatile = |conditions: &[Expr]| conditions.iter().any(Expr::is_volatile);
     match plan {
         Plan::Scan(mut scan) if !volatile(&scan.conditions) => {

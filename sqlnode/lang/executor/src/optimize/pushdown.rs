@@ -3,12 +3,16 @@
 use rockpool_plan::env::Runtime;
 use rockpool_plan::{ColumnId, Expr, Join, JoinKind, Plan, SetOperation};
 
+/// Maximum number of nodes that a substitution may duplicate. Through nested projections, duplicates would multiply.
+const DUPLICATED_NODES_MAX: usize = 2_048;
+
 pub(super) fn push_down_filters(plan: Plan, _runtime: &Runtime<'_>) -> Plan {
     super::barrier::remove_needless_barriers(push_conditions_into(plan, vec![]))
 }
 
 /// Pushes conditions as far down into a plan as is valid.
 fn push_conditions_into(plan: Plan, conditions: Vec<Expr>) -> Plan {
+    rockpool_budget::checkpoint();
     match plan {
         Plan::Filter { input, conditions: own } => {
             // A volatile filter stays in place, and no condition moves past it.
@@ -121,6 +125,11 @@ pub(super) fn can_substitute(condition: &Expr, columns: &[(ColumnId, Expr)]) -> 
     }
     let reads = condition.referenced_columns();
     let read = columns.iter().filter(|(id, _)| reads.contains(id));
+    let duplicated =
+        |(id, expr): &(ColumnId, Expr)| (reads.iter().filter(|it| *it == id).count() - 1) * (expr.node_count() - 1);
+    if read.clone().map(duplicated).sum::<usize>() > DUPLICATED_NODES_MAX {
+        return false;
+    }
     // Substitution does not descend into subqueries, so the columns that they read must keep their ids.
     let same = |(id, expr): &(ColumnId, Expr)| matches!(expr, Expr::Column { id: inner, .. } if inner == id);
     match condition.has_subquery() {

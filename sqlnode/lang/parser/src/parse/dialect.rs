@@ -1,6 +1,7 @@
 //! Extends `sqlparser`'s PostgreSQL dialect with syntax that it lacks.
 
 use std::any::TypeId;
+use std::ops::ControlFlow;
 
 use sqlparser::ast::{self, ColumnOption, Expr, GeneratedAs, SequenceOptions, Statement};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
@@ -48,6 +49,7 @@ impl Dialect for RockpoolDialect {
     }
 
     fn is_table_alias(&self, keyword: &Keyword, parser: &mut Parser<'_>) -> bool {
+        rockpool_budget::step();
         matches!(keyword, Keyword::FORMAT | Keyword::GLOBAL | Keyword::OPEN | Keyword::OUTPUT | Keyword::PARTITION)
             || POSTGRESQL.is_table_alias(keyword, parser)
     }
@@ -60,6 +62,7 @@ impl Dialect for RockpoolDialect {
     }
 
     fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        rockpool_budget::step();
         match parser.peek_token_ref().token {
             // These bind tighter than `=`. They stay below `||`, since `a ~ b || c` has always been accepted.
             Token::Tilde | Token::TildeAsterisk | Token::ExclamationMarkTilde | Token::ExclamationMarkTildeAsterisk => {
@@ -115,6 +118,7 @@ impl Dialect for RockpoolDialect {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        rockpool_budget::step();
         if let Some((op, precedence)) = prefix_operator(&parser.peek_token_ref().token) {
             parser.advance_token();
             let operand = parser.parse_subexpr(self.prec_value(precedence));
@@ -338,7 +342,15 @@ fn between_expr(expr: &Expr, low: Expr, high: Expr, negated: bool) -> Expr {
 /// Expands `x BETWEEN SYMMETRIC a AND b` into an OR over both orders of the bounds.
 fn parse_between_symmetric(parser: &mut Parser<'_>, expr: &Expr, negated: bool) -> Result<Expr, ParserError> {
     let (low, high) = parse_between_bounds(parser)?;
+    // Each copied node counts as a step, because nesting doubles them.
+    for operand in [expr, &low, &high] {
+        let _ = ast::visit_expressions(operand, |_| {
+            rockpool_budget::step();
+            ControlFlow::<()>::Continue(())
+        });
+    }
     let one = between_expr(expr, low.clone(), high.clone(), false);
+    rockpool_budget::checkpoint();
     let other = between_expr(expr, high, low, false);
     let either = Expr::BinaryOp { left: Box::new(one), op: ast::BinaryOperator::Or, right: Box::new(other) };
     let either = Expr::Nested(Box::new(either));

@@ -57,7 +57,8 @@ pub use rewrite::KEY_LOCK_MARKER;
 pub use rewrite::Overriding;
 pub use rewrite::clauses::{Cycle, Search, Traversal};
 use rewrite::{ExtractedClauses, rewrite_tokens};
-use rockpool_catalog::session::{MemoryBudget, MemoryReservation};
+use rockpool_budget::{allow_steps, with_enough_stack, with_large_stack_if};
+use rockpool_catalog::session::{Limits, MemoryBudget, MemoryReservation};
 use rockpool_types::{Result, SqlError, SqlState};
 pub use routine::{
     CreateRoutine, ParameterSyntax, RoutineChange, RoutineName, RoutineOption, RoutineStatement, TypeSyntax,
@@ -80,6 +81,13 @@ const BRACKETS_DEPTH_MAX: usize = 48;
 const OPERATOR_CHAIN_MAX: usize = 1_000;
 /// Maximum number of operators in chains that are nested in each other, together.
 const NESTED_CHAINS_MAX: usize = 1_500;
+/// A longer chain, or more tokens, can give trees that are too deep to copy or drop on a thread's own stack.
+const SHALLOW_CHAIN_MAX: usize = 24;
+const SHALLOW_TOKENS_MAX: usize = 512;
+const SHALLOW_TEXT_BYTES_MAX: usize = 1_024;
+/// The steps that the parser may take. It needs about two for each token, unless it backtracks.
+const STEPS_MIN: usize = 20_000;
+const STEPS_PER_TOKEN: usize = 32;
 /// The minimum memory charged for a parsed statement.
 const STATEMENT_MEMORY_BYTES_MIN: usize = 6 << 10;
 /// Number of characters between two entries of a [`Source`]'s offset index.
@@ -130,6 +138,7 @@ impl Source {
             mask.ok_or_else(|| SqlError::new(SqlState::SYNTAX_ERROR, "syntax error before an escaped string"))?.token =
                 token;
         }
+        allow_steps(STEPS_MIN + STEPS_PER_TOKEN * tokens.len());
         Ok(tokens)
     }
 
@@ -175,6 +184,7 @@ pub struct Statement {
     kind: StatementKind,
     /// Estimated memory of the statement and its plan.
     bytes: usize,
+    has_long_chain: bool,
     shape: OnceLock<u64>,
     system_time: Option<String>,
     /// The statements that are nested in CREATE SCHEMA.
@@ -242,6 +252,12 @@ impl Statement {
         self.source.text().len()
     }
 
+    /// Returns true if the statement must be planned on the large stack.
+    #[doc(hidden)]
+    pub fn may_be_deep(&self) -> bool {
+        self.has_long_chain || self.end - self.start > SHALLOW_TEXT_BYTES_MAX
+    }
+
     pub fn tree(&self) -> &SyntaxTree {
         &self.tree
     }
@@ -266,13 +282,44 @@ pub fn parse(sql: &str) -> Result<Vec<Statement>> {
 
 /// Like [`parse`], but charges the statements' memory to a budget, and fails if it is exhausted.
 pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statement>, MemoryReservation)> {
+    parse_with_limits(sql, &Limits { memory: memory.clone(), ..Limits::default() })
+}
+
+/// Like [`parse_with_budget`], and can be cancelled.
+#[doc(hidden)]
+pub fn parse_with_limits(sql: &str, limits: &Limits) -> Result<(Vec<Statement>, MemoryReservation)> {
+    limits.enforce(0, || {
+        let (parsed, usage) = rockpool_budget::measure(|| parse_and_reserve(sql, &limits.memory));
+        let (mut statements, mut held) = parsed?;
+        // This is what the estimate has missed, such as copied operands.
+        held.resize(held.bytes() + usage.heap_bytes)?;
+        statements.iter_mut().for_each(|statement| statement.bytes += usage.heap_bytes);
+        Ok((statements, held))
+    })
+}
+
+fn parse_and_reserve(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statement>, MemoryReservation)> {
     let (count, bytes_of_tokens) = size_estimate::estimate_token_memory(sql)?;
     let mut held = memory.hold(bytes_of_tokens)?;
-    let mut source = Source::new(sql);
+    let source = Source::new(sql);
     let tokens = source.tokens(count)?;
-    check_operator_chain_depth(&tokens, &source)?;
+    let has_long_chain = check_operator_chain_depth(&tokens, &source)? > SHALLOW_CHAIN_MAX;
     let bytes = size_estimate::estimate_tree_memory(sql, &tokens)?;
     held.resize(bytes_of_tokens + bytes)?;
+    let mut tokens = Some(tokens);
+    let attempt = || parse_tokens(tokens.take().map_or_else(|| source.tokens(count), Ok)?, source.clone());
+    let mut statements =
+        with_large_stack_if(has_long_chain || count > SHALLOW_TOKENS_MAX, || with_enough_stack(attempt))?;
+    for statement in &mut statements {
+        // Split the total estimate among the statements by text length.
+        statement.bytes = bytes / sql.len().max(1) * (statement.end - statement.start) + STATEMENT_MEMORY_BYTES_MIN;
+        statement.has_long_chain = has_long_chain;
+    }
+    held.resize(bytes)?;
+    Ok((statements, held))
+}
+
+fn parse_tokens(tokens: Vec<TokenWithSpan>, mut source: Source) -> Result<Vec<Statement>> {
     let (mut tokens, extracted) = rewrite_tokens(tokens, &source)?;
     source.1 = Arc::new(extracted);
     let system_times = system_time::extract_system_times(&mut tokens, |location| source.char_position(location))?;
@@ -282,12 +329,7 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
     parse_statements(parser.with_tokens_with_locations(tokens), &users, &source, &mut statements)?;
     schema_elements::nest_elements(&mut statements);
     system_times.into_iter().try_for_each(|clause| attach_system_time(clause, &mut statements, &source))?;
-    for statement in &mut statements {
-        // Split the total estimate among the statements by text length.
-        statement.bytes = bytes / sql.len().max(1) * (statement.end - statement.start) + STATEMENT_MEMORY_BYTES_MIN;
-    }
-    held.resize(bytes)?;
-    Ok((statements, held))
+    Ok(statements)
 }
 
 fn attach_system_time(
@@ -338,6 +380,7 @@ fn parse_statements(
     statements: &mut Vec<Statement>,
 ) -> Result<()> {
     loop {
+        rockpool_budget::checkpoint();
         while parser.consume_token(&Token::SemiColon) {}
         let first = parser.peek_token();
         if first.token == Token::EOF {
@@ -366,6 +409,7 @@ fn parse_statements(
             tree: Arc::new(tree),
             kind,
             bytes: 0,
+            has_long_chain: false,
             shape: OnceLock::new(),
             system_time: None,
             elements: vec![],
@@ -435,11 +479,11 @@ pub fn parse_expression(sql: &str) -> Result<ast::Expr> {
 }
 
 /// Rejects operator chains that would make the syntax tree too deep to walk. Operators are counted per list item, and
-/// set operations across lists.
-fn check_operator_chain_depth(tokens: &[TokenWithSpan], source: &Source) -> Result<()> {
+/// set operations across lists. Returns the greatest depth.
+fn check_operator_chain_depth(tokens: &[TokenWithSpan], source: &Source) -> Result<usize> {
     let mut counts = vec![ChainCounts::default()];
     let mut bracket_before = false;
-    let mut cases = 0usize;
+    let (mut cases, mut deepest) = (0usize, 0);
     for token in tokens.iter().filter(|token| !matches!(token.token, Token::Whitespace(_))) {
         if let Token::Word(word) = &token.token {
             match word.keyword {
@@ -472,15 +516,24 @@ fn check_operator_chain_depth(tokens: &[TokenWithSpan], source: &Source) -> Resu
             }
             Token::Comma => {
                 chain.deepest_item = chain.deepest_item.max(chain.depth());
-                (chain.operators, chain.nested) = (0, 0);
+                (chain.operators, chain.words, chain.nested) = (0, 0, 0);
             }
             Token::SemiColon => *chain = ChainCounts::default(),
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Period => {}
             Token::Placeholder(_) | Token::RParen | Token::RBracket | Token::EOF => {}
+            Token::Word(word) if may_be_operator(word) => {
+                chain.words += 1;
+                chain.check_within_limit(token, source)?;
+            }
             Token::Word(word) if !is_operator_word(word.keyword) => {}
-            Token::Word(word) if matches!(word.keyword, Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT) => {
+            Token::Word(word)
+                if matches!(word.keyword, Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT | Keyword::MINUS) =>
+            {
                 chain.queries += 1;
-                chain.operators = 0;
+                // MINUS can also be a column in the middle of a chain.
+                if word.keyword != Keyword::MINUS {
+                    (chain.operators, chain.words) = (0, 0);
+                }
                 chain.check_within_limit(token, source)?;
             }
             _ => {
@@ -488,8 +541,9 @@ fn check_operator_chain_depth(tokens: &[TokenWithSpan], source: &Source) -> Resu
                 chain.check_within_limit(token, source)?;
             }
         }
+        deepest = deepest.max(counts.last().map_or(0, ChainCounts::depth));
     }
-    Ok(())
+    Ok(deepest)
 }
 
 fn too_deep_error(token: &TokenWithSpan, source: &Source) -> SqlError {
@@ -503,6 +557,8 @@ fn too_deep_error(token: &TokenWithSpan, source: &Source) -> SqlError {
 #[derive(Default)]
 struct ChainCounts {
     operators: usize,
+    /// The words that may be operators.
+    words: usize,
     queries: usize,
     subscripts: usize,
     /// The greatest depth of the brackets in the current list item.
@@ -512,9 +568,9 @@ struct ChainCounts {
 }
 
 impl ChainCounts {
-    /// Returns an upper bound of the current item's depth in the syntax tree.
+    /// Bounds the current item's depth in the syntax tree, up to a small factor.
     fn depth(&self) -> usize {
-        self.operators.max(self.queries) + self.nested
+        self.operators.max(self.words).max(self.queries) + self.nested
     }
 
     fn check_within_limit(&self, token: &TokenWithSpan, source: &Source) -> Result<()> {
@@ -548,7 +604,16 @@ fn is_operator_word(keyword: Keyword) -> bool {
             | K::CASE
             | K::SIMILAR
             | K::IN
+            | K::MINUS
     )
+}
+
+/// Returns true for a word that `sqlparser` chains like an operator, but that may also be a column's name.
+fn may_be_operator(word: &sqlparser::tokenizer::Word) -> bool {
+    use Keyword as K;
+    matches!(word.keyword, K::NOTNULL | K::OPERATOR | K::OVERLAPS | K::MEMBER | K::XOR | K::DIV | K::GLOB)
+        || matches!(word.keyword, K::REGEXP | K::RLIKE | K::PIVOT | K::UNPIVOT)
+        || word.value.eq_ignore_ascii_case("isnull")
 }
 
 #[cfg(test)]

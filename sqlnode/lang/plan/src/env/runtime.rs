@@ -282,12 +282,7 @@ impl<'a> Runtime<'a> {
 
     /// Reserves enough memory for a total usage of `bytes`, or fails if that exceeds a limit.
     fn reserve_memory(&self, bytes: usize) -> Result<()> {
-        let max = self.session.limits.memory_bytes_max;
-        if bytes > max {
-            let message = format!("the statement needs more than its {max} bytes of memory");
-            return Err(SqlError::new(SqlState::OUT_OF_MEMORY, message)
-                .with_hint("Reduce the number or size of the rows that are sorted, grouped, joined or built."));
-        }
+        self.session.limits.check_memory(bytes)?;
         let mut reserved = self.reserved.borrow_mut();
         if bytes <= reserved.bytes() {
             return Ok(());
@@ -350,11 +345,11 @@ impl<'a> Runtime<'a> {
         self.charge_memory_bytes(bytes)
     }
 
-    /// Fails if the statement was cancelled. Call this for every row, since one row can take long.
+    /// Fails if the statement was cancelled or has exceeded its budget. Call this for every row, since one row can take long.
     #[inline]
     pub fn count_row_and_check_cancel(&self) -> Result<()> {
         let cancelled = self.session.limits.cancel.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
-        if cancelled { self.eval_context().check_cancel() } else { Ok(()) }
+        if cancelled { self.eval_context().check_cancel() } else { Ok(rockpool_budget::check()?) }
     }
 }
 

@@ -52,6 +52,10 @@ fn quote_literal(text: &str) -> String {
 
 impl Deparser<'_> {
     fn render_expr(&self, expr: &Expr, parent: ParentKind) -> String {
+        rockpool_budget::deeper(|| self.render_by_kind(expr, parent))
+    }
+
+    fn render_by_kind(&self, expr: &Expr, parent: ParentKind) -> String {
         match expr {
             // The padding of a `char(n)` value comes from its type, so that keeps its length.
             Expr::Constant(value, ty @ Type::Char(Some(_))) => self.render_constant(value, ty),

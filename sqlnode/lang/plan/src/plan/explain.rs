@@ -155,6 +155,7 @@ fn format_window(window: &Window, names: &Names) -> String {
 }
 
 fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut ExplainOutput<'_>) {
+    rockpool_budget::checkpoint();
     let indent = "  ".repeat(depth);
     let line = match plan {
         Plan::Rows { rows, columns } if rows.len() == 1 && columns.is_empty() => "Result".to_string(),
@@ -387,6 +388,7 @@ fn format_key_test(test: &KeyTest, column: &str, names: &Names) -> String {
 }
 
 fn format_expr(expr: &Expr, names: &Names) -> String {
+    rockpool_budget::checkpoint();
     let one = |expr: &Expr| format_expr(expr, names);
     match expr {
         Expr::Constant(Value::Null, _) => "NULL".to_string(),

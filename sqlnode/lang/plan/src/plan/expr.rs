@@ -208,7 +208,7 @@ pub struct Memo {
     pub columns: Vec<Expr>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum Expr {
     Constant(Value, Type),
     Param(usize, Type),
@@ -337,6 +337,7 @@ impl Expr {
 
     /// Returns the direct subexpressions, excluding those in subquery plans.
     pub fn children(&self) -> Vec<&Expr> {
+        rockpool_budget::checkpoint();
         match self {
             Expr::Constant(..) | Expr::Param(..) | Expr::Column { .. } | Expr::Element(..) | Expr::RowId => vec![],
             Expr::Call { args, .. } | Expr::Sequence { args, .. } | Expr::Intrinsic { args, .. } => {
@@ -361,6 +362,7 @@ impl Expr {
 
     /// Mutable version of [`children`](Self::children).
     pub fn children_mut(&mut self) -> Vec<&mut Expr> {
+        rockpool_budget::checkpoint();
         match self {
             Expr::Constant(..) | Expr::Param(..) | Expr::Column { .. } | Expr::Element(..) | Expr::RowId => vec![],
             Expr::Call { args, .. } | Expr::Sequence { args, .. } | Expr::Intrinsic { args, .. } => {
@@ -468,6 +470,7 @@ impl Expr {
 
     /// Splits a condition into its AND-ed conjuncts.
     pub fn into_conjuncts(self) -> Vec<Expr> {
+        rockpool_budget::checkpoint();
         match self {
             Expr::And(list) => list.into_iter().flat_map(Expr::into_conjuncts).collect(),
             other => vec![other],

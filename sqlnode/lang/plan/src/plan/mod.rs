@@ -8,6 +8,7 @@
 //! ```
 
 mod bounded_cost;
+mod clone;
 mod collation;
 mod conversion;
 mod deparse;
@@ -264,7 +265,7 @@ impl JoinKind {
     }
 }
 
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Join {
     pub kind: JoinKind,
     pub left: Plan,
@@ -335,6 +336,7 @@ impl Plan {
 
     /// Returns the plan's output columns, in order.
     pub fn output_columns(&self) -> Vec<ColumnId> {
+        rockpool_budget::checkpoint();
         match self {
             Plan::Rows { columns, .. }
             | Plan::System { columns, .. }
@@ -372,6 +374,7 @@ impl Plan {
 
     /// Returns the operator's direct inputs.
     pub fn inputs(&self) -> Vec<&Plan> {
+        rockpool_budget::checkpoint();
         match self {
             Plan::Rows { .. } | Plan::Scan(_) | Plan::System { .. } | Plan::Functions { .. } => vec![],
             Plan::Recursive { recursion, .. } if recursion.correlated => vec![&recursion.base, &recursion.step],
@@ -392,6 +395,7 @@ impl Plan {
 
     /// Mutable version of [`inputs`](Self::inputs).
     pub fn inputs_mut(&mut self) -> Vec<&mut Plan> {
+        rockpool_budget::checkpoint();
         match self {
             Plan::Rows { .. } | Plan::Scan(_) | Plan::System { .. } | Plan::Functions { .. } => vec![],
             Plan::Recursive { recursion, .. } if recursion.correlated => {

@@ -44,6 +44,7 @@ pub fn resolve_exprs(exprs: &mut [&mut Expr], columns: &[ColumnId], once: &mut C
 
 impl Resolver<'_> {
     fn resolve_expr(&mut self, expr: &mut Expr, row: &[ColumnId]) -> Result<()> {
+        rockpool_budget::checkpoint();
         if let Expr::Column { id, slot, .. } = expr {
             *slot = self.find_slot(*id, row)?;
         }
@@ -109,6 +110,7 @@ impl Resolver<'_> {
     }
 
     fn resolve_plan(&mut self, plan: &mut Plan) -> Result<()> {
+        rockpool_budget::checkpoint();
         match plan {
             Plan::Rows { rows, .. } => self.resolve_expr_list(rows.iter_mut().flatten(), &[]),
             Plan::Scan(scan) => {

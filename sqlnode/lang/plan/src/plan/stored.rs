@@ -124,6 +124,7 @@ impl Encoder {
     }
 
     fn encode_expr(&mut self, expr: &Expr) -> Result<()> {
+        rockpool_budget::checkpoint();
         match expr {
             Expr::Constant(value, ty) => {
                 if let (Value::Oid(oid), Type::Regclass) = (value, ty) {
@@ -272,6 +273,10 @@ fn read_column(table: Option<&Table>, place: usize) -> Result<Expr> {
 }
 
 fn read_expr(r: &mut Reader<'_>, over: Option<&Table>) -> Result<Expr> {
+    rockpool_budget::deeper(|| read_by_tag(r, over))
+}
+
+fn read_by_tag(r: &mut Reader<'_>, over: Option<&Table>) -> Result<Expr> {
     let position = Position::default();
     let one = |r: &mut Reader<'_>| Ok::<_, SqlError>(Box::new(read_expr(r, over)?));
     let list = |r: &mut Reader<'_>| r.read_list(|r| read_expr(r, over));

@@ -105,7 +105,7 @@ impl Caches {
 
     pub(super) fn insert_plan(&self, key: PlanKey, plan: Arc<Prepared>) {
         let mut cache = self.lock_state();
-        if plan.bytes() > PLANS_BYTES_MAX / 8 {
+        if plan.bytes() > PLANS_BYTES_MAX / 8 || plan.reservation.is_some() {
             return;
         }
         while cache.plans.len() >= CACHED_PLANS_MAX || cache.plans_bytes + plan.bytes() > PLANS_BYTES_MAX {

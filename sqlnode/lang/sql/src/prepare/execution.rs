@@ -108,10 +108,12 @@ fn execute_up_to_date_plan(
     *runtime.numbers.borrow_mut() = numbers.clone();
     prepared.record_dependencies(store)?;
     let savepoint = store.savepoint();
-    let result = match prepared.catalog.routines.is_empty() && !prepared.routines.may_write {
+    let run = || match prepared.catalog.routines.is_empty() && !prepared.routines.may_write {
         true => run_prepared(prepared, store, &runtime, sink),
         false => nested::run_with_routines(prepared, store, &runtime, sink),
     };
+    let is_deep = prepared.is_deep || matches!(prepared.action, Action::Ddl);
+    let result = session.limits.enforce(0, || rockpool_budget::with_large_stack_if(is_deep, run));
     let result = session.flush_notifications(store, result);
     if runtime.depends_on_catalog() {
         depend_on_whole_catalog(store)?;
@@ -234,5 +236,5 @@ pub fn check_deferred(store: &dyn Store, session: &SessionInfo, caches: &Caches)
     }
     let catalog = caches.get_or_load_catalog(store)?;
     let runtime = Runtime::new(&catalog, session, &[]);
-    exec::check_deferred_constraints(&deferred, &Context::new(store, &runtime))
+    session.limits.enforce(0, || exec::check_deferred_constraints(&deferred, &Context::new(store, &runtime)))
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use rockpool_binder::{Binder, Variables, explain_options};
+use rockpool_budget::{measure, with_enough_stack, with_large_stack_if};
 use rockpool_catalog::session::SessionInfo;
 use rockpool_catalog::{Catalog, Relation, Sequence, depend_on_whole_catalog, dependency_keys};
 use rockpool_executor as exec;
@@ -21,9 +22,10 @@ use super::context::PlanContext;
 use super::prepared::{Action, PLAN_TEXT_BYTES_MAX, Prepared};
 use crate::ddl;
 
-/// A longer statement may have deep operator chains, so it is planned on a stack of its own.
-const SHALLOW_TEXT_BYTES_MAX: usize = 1_024;
-const DEEP_PLANNING_STACK_BYTES: usize = 16 << 20;
+/// A plan whose recursion may need more stack is run and dropped on the large one.
+const SHALLOW_PLAN_STACK_BYTES: usize = 768 << 10;
+/// A plan that exceeds its estimate by more has a reservation of its own.
+const UNRESERVED_PLAN_BYTES_MAX: usize = 4 << 20;
 
 /// Binds and plans a statement. `param_hints` are the types that the client declared for `$1`, `$2`, ...
 pub fn prepare(
@@ -64,15 +66,15 @@ pub(super) fn prepare_uncached(
     hints: &[Option<Type>],
     caches: Weak<DatabaseCaches>,
 ) -> Result<Prepared> {
-    let stack_bytes = if statement.text().len() > SHALLOW_TEXT_BYTES_MAX { DEEP_PLANNING_STACK_BYTES } else { 0 };
-    stacker::maybe_grow(stack_bytes, DEEP_PLANNING_STACK_BYTES, || {
-        prepare_with_catalog(statement, catalog, session, hints, None)
-    })
-    .map(|prepared| Prepared { caches, ..prepared })
-    .or_else(|error| {
-        depend_on_whole_catalog(store)?;
-        Err(error)
-    })
+    prepare_with_catalog(statement, catalog, session, hints, None)
+        .map(|mut prepared| {
+            prepared.caches = caches;
+            prepared
+        })
+        .or_else(|error| {
+            depend_on_whole_catalog(store)?;
+            Err(error)
+        })
 }
 
 pub(super) fn prepare_with_catalog(
@@ -82,12 +84,38 @@ pub(super) fn prepare_with_catalog(
     hints: &[Option<Type>],
     variables: Option<Variables>,
 ) -> Result<Prepared> {
+    let attempt = || {
+        let (planned, usage) =
+            measure(|| bind_and_optimize(statement, Arc::clone(&catalog), session, hints, variables.clone()));
+        let (mut prepared, ctes) = planned?;
+        // CTEs are planned one by one, but run inside each other.
+        prepared.is_deep = usage.stack_bytes * (2 + ctes) > SHALLOW_PLAN_STACK_BYTES;
+        Ok::<_, SqlError>((prepared, usage.heap_bytes))
+    };
+    let (mut prepared, bytes) = session.limits.enforce(statement.estimated_memory_bytes(), || {
+        with_large_stack_if(statement.may_be_deep(), || with_enough_stack(attempt))
+    })?;
+    match bytes.saturating_sub(prepared.bytes()) {
+        excess @ ..=UNRESERVED_PLAN_BYTES_MAX => prepared.plan_bytes += excess,
+        excess => prepared.reservation = Some(session.limits.memory.hold(excess)?),
+    }
+    Ok(prepared)
+}
+
+/// Returns the plan and the number of its CTEs.
+fn bind_and_optimize(
+    statement: &Statement,
+    catalog: Arc<Catalog>,
+    session: &SessionInfo,
+    hints: &[Option<Type>],
+    variables: Option<Variables>,
+) -> Result<(Prepared, usize)> {
     let current = |ty: &Type| match ty.user_defined() {
         Some(_) => catalog.current_type(ty, &rockpool_catalog::session::search_path(session)),
         None => Ok(ty.clone()),
     };
     let hints = &hints.iter().map(|hint| hint.as_ref().map(current).transpose()).collect::<Result<Vec<_>>>()?;
-    let (routines, has_locking_clause, names_user_type, requirements);
+    let (routines, has_locking_clause, names_user_type, requirements, ctes);
     let statistics_epoch = catalog.statistics.lock().epoch;
     let (params, touched, columns, action, asked, calls_nextval, sequences, plan_bytes) = {
         let runtime = Runtime::new(&catalog, session, &[]);
@@ -101,6 +129,7 @@ pub(super) fn prepare_with_catalog(
         names_user_type = binder.names_user_type;
         let sequences = if calls_nextval { predict_sequence_use(&action, &runtime) } else { vec![] };
         requirements = binder.take_requirements();
+        ctes = binder.ctes_bound;
         let (params, touched) = binder.finish();
         (params, touched, columns, action, asked, calls_nextval, sequences, runtime.used_bytes())
     };
@@ -131,8 +160,10 @@ pub(super) fn prepare_with_catalog(
         Some(MainPlan::Change(Change::Merge(_))) | None => false,
     };
     let (statement, context) = (statement.clone(), PlanContext::new(&catalog, session));
-    Ok(Prepared {
+    let prepared = Prepared {
         is_short,
+        is_deep: false,
+        reservation: None,
         routines,
         caches: Weak::new(),
         statistics_epoch,
@@ -150,7 +181,8 @@ pub(super) fn prepare_with_catalog(
         has_locking_clause,
         sequences,
         plan_bytes,
-    })
+    };
+    Ok((prepared, ctes))
 }
 
 /// Counts the `nextval` calls per constant sequence name. For INSERT ... VALUES, that is the exact number of values

@@ -7,7 +7,7 @@ use rockpool_binder::RoutineUsage;
 use rockpool_catalog::Table;
 use rockpool_catalog::access::Requirement;
 use rockpool_catalog::sequences::SequenceRequest;
-use rockpool_catalog::session::{ChannelCommand, SessionInfo};
+use rockpool_catalog::session::{ChannelCommand, MemoryReservation, SessionInfo};
 use rockpool_catalog::{Catalog, Sequence, TableLocks, depend_on_whole_catalog, read_version};
 use rockpool_parser::Statement;
 use rockpool_plan::env::name_resolver;
@@ -64,11 +64,23 @@ pub struct Prepared {
     pub(super) sequences: Vec<(Arc<Sequence>, u32)>,
     /// The plan's estimated memory in bytes, beyond the estimate for its parsed statement.
     pub(super) plan_bytes: usize,
+    /// The memory of a plan that is far larger than its estimate. It is charged to one session, so the plan is not shared.
+    pub(super) reservation: Option<MemoryReservation>,
+    /// True if walking the plan may need the large stack.
+    pub(super) is_deep: bool,
     pub(super) statistics_epoch: u64,
     pub(super) is_short: bool,
     pub(super) routines: RoutineUsage,
     /// The cache for the plans of the routines that the statement calls.
     pub(super) caches: Weak<DatabaseCaches>,
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        if self.is_deep {
+            rockpool_budget::drop_deep(std::mem::replace(&mut self.action, Action::Ddl));
+        }
+    }
 }
 
 impl Action {
@@ -206,8 +218,8 @@ impl Prepared {
     /// Returns true for a query without side effects that gives the same rows whenever it runs on the same snapshot
     /// with the same [`SessionInfo`].
     pub fn is_repeatable(&self) -> bool {
-        matches!(self.action.only_part(), Some(MainPlan::Query(plan)) if plan.is_repeatable())
-            && !self.routines.calls_routine
+        let Some(MainPlan::Query(plan)) = self.action.only_part() else { return false };
+        !self.routines.calls_routine && rockpool_budget::with_large_stack_if(self.is_deep, || plan.is_repeatable())
     }
 
     /// Returns true if the statement writes nothing, except that it may advance sequences.

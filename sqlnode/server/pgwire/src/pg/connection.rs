@@ -18,7 +18,7 @@ use rockpool_database::log_target;
 use rockpool_database::roles::{self, SessionRole, TransactionalRoles};
 use rockpool_proto::limits::PG_MESSAGE_BYTES_MAX;
 use rockpool_session::{
-    Action, Event, FetchedRows, Format, Input, Now, Output, Reply, Settings, SqlSession, StatementResult,
+    Action, Event, FetchedRows, Format, Frontend, Input, Now, Output, Reply, Settings, SqlSession, StatementResult,
     TransactionStatus,
 };
 use rockpool_sql::{CommandTag, MemoryReservation, RoleExecutor, RoleStatement, SqlError, SqlState};
@@ -40,6 +40,8 @@ use super::{ConnectionEnd, PgShared, Stream};
 
 /// The size above which a connection's input buffer is freed once it is empty.
 const INPUT_BUFFER_RETAINED_BYTES: usize = 256 * 1024;
+/// A shorter text is parsed too quickly to need a timer or a thread of its own.
+const LONG_TEXT_BYTES_MIN: usize = 8 * 1024;
 /// The divisor that gives one session's memory limit from the node's SQL memory limit.
 const SESSION_MEMORY_DIVISOR: usize = 2;
 /// How long an Execute waits to see whether a Sync follows. A client that sends neither Sync nor Flush cannot expect a
@@ -204,11 +206,32 @@ impl Connection {
                 Ok(Some(event)) => {
                     let now = self.now();
                     self.recorder.now = now;
-                    self.session.handle_event(now, event);
+                    self.handle_event(now, event);
                 }
                 Ok(None) => {}
                 Err(ended) => return ended,
             }
+        }
+    }
+
+    /// Passes an event to the session. Parsing a long text can be cancelled, and times out like a statement.
+    fn handle_event(&mut self, now: Now, event: Event) {
+        let text_bytes = match &event {
+            Event::Session(Input::Client(Frontend::Query(sql) | Frontend::Parse { sql, .. })) => sql.len(),
+            _ => 0,
+        };
+        if text_bytes > 0 && self.registered.slot.is_cancelled() {
+            // The cancellation came too late for the previous text.
+            self.stop_statement_timer();
+        }
+        if text_bytes < LONG_TEXT_BYTES_MIN {
+            return self.session.handle_event(now, event);
+        }
+        self.start_statement_timer(self.session.settings().statement_timeout());
+        tokio::task::block_in_place(|| self.session.handle_event(now, event));
+        // The error's reply needs the cause of a cancellation, and stops the timer itself.
+        if !self.registered.slot.is_cancelled() {
+            self.stop_statement_timer();
         }
     }
 
@@ -332,7 +355,10 @@ impl Connection {
                 self.output_len_at_start = 0;
                 self.locks.begin_attempt(self.session.settings().lock_timeout(), false).await;
             }
-            Output::Start { timeout } => self.start_statement_timer(timeout),
+            Output::Start { timeout } => {
+                self.output_len_at_start = self.output.buffer.len();
+                self.start_statement_timer(timeout);
+            }
             Output::Stop => self.stop_statement_timer(),
             Output::Finished { statement, took } => {
                 self.stop_statement_timer();
@@ -385,10 +411,18 @@ impl Connection {
                 return answer(Input::Ran(StatementResult::done(changed.map(CommandTag::Command))));
             }
             Output::Commit => {
+                // A pipeline commits outside of any statement, and its deferred triggers can run for ever.
+                let needs_timer = !self.registered.slot.is_running() && rockpool_sql::has_deferred(self.session.info());
+                if needs_timer {
+                    self.start_statement_timer(self.session.settings().statement_timeout());
+                }
                 let committed = match self.session.two_phase_step().map(|(action, gid)| (action, gid.to_owned())) {
                     Some((action, gid)) => Box::pin(self.run_two_phase_step(action, gid)).await,
                     None => self.commit_and_finish_job().await,
                 };
+                if needs_timer && committed.is_ok() {
+                    self.stop_statement_timer();
+                }
                 self.audit.observe_commit(&committed);
                 if committed.is_ok() {
                     self.locks.release_transaction_locks().await;
@@ -430,8 +464,11 @@ impl Connection {
     }
 
     /// Appends a reply to the output buffer.
-    fn queue_reply(&mut self, reply: Reply) {
-        if let Reply::Error(error) = &reply {
+    fn queue_reply(&mut self, mut reply: Reply) {
+        if let Reply::Error(error) = &mut reply {
+            if error.state == SqlState::QUERY_CANCELED && self.registered.slot.is_cancelled() {
+                error.message.clone_from(&self.registered.slot.cancellation_error().message);
+            }
             self.stop_statement_timer();
             self.shared.metrics.statement_failed(error.state.as_str());
         }
@@ -464,7 +501,6 @@ impl Connection {
 
     /// Enables cancellation and starts the timeout for a new statement.
     fn start_statement_timer(&mut self, timeout: Option<Duration>) {
-        self.output_len_at_start = self.output.buffer.len();
         self.session.info_mut().limits.cancel = Some(self.registered.slot.begin_statement());
         self.timer = timeout.into_iter().chain(self.open.session_role.quota.statement_time).min().map(|limit| {
             let slot = Arc::clone(&self.registered.slot);

@@ -163,6 +163,9 @@ impl BatchSink<'_> {
 
 impl RowSink for BatchSink<'_> {
     fn rows(&mut self, batch: Vec<Row>) -> Result<ControlFlow<()>, SqlError> {
+        // The factor covers the spare capacity inside values, which their estimates leave out.
+        let bytes_max = |row: &Row| 4 * row_bytes(row) + row.capacity() * size_of::<Value>();
+        rockpool_budget::hand_over(batch.iter().map(bytes_max).sum());
         self.answer(Ok(batch));
         Ok(if self.request == Some(Request::NextBatch) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) })
     }

@@ -484,7 +484,7 @@ fn parse_text(sql: &str, block: &TransactionBlock) -> Result<(Vec<Statement>, Me
         let message = format!("the statement is {} bytes long; the limit is {SQL_STATEMENT_BYTES_MAX}", sql.len());
         return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
-    rockpool_sql::parse_with_budget(sql, &block.session_info().limits.memory)
+    rockpool_sql::parse_with_limits(sql, &block.session_info().limits)
 }
 
 fn unknown_statement_error(name: &str) -> SqlError {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rockpool_budget::with_large_stack;
 use rockpool_catalog::Catalog;
 use rockpool_catalog::session::{CommandTag, RowSink, SessionInfo, lock_session_state};
 use rockpool_executor as exec;
@@ -11,7 +12,7 @@ use rockpool_types::{Result, SqlError, Store};
 use super::exchange::{RoutineEffects, RoutineInput, SuspendedCall};
 use super::host::Host;
 use super::shared_store::SharedStore;
-use super::state::{CallState, with_stack_for_calls};
+use super::state::CallState;
 use crate::prepare::{Action, Caches, DiscardedRows, Prepared};
 
 /// Runs a client's statement so that it can call routines.
@@ -54,13 +55,13 @@ pub(in crate::prepare) fn run_with_routines(
     // Switch to a larger stack once, rather than for each row.
     let result = if usage.may_write || matches!(prepared.action, Action::Ddl) {
         let shared = SharedStore::new(store);
-        with_stack_for_calls(|| {
+        with_large_stack(|| {
             shared.with_snapshot(&usage.tables, &root.session.limits, |log| {
                 run(Some(&shared), &mut shared.view(Some(log)))
             })
         })
     } else if usage.calls_routine {
-        with_stack_for_calls(|| run(None, store))
+        with_large_stack(|| run(None, store))
     } else {
         run(None, store)
     };
@@ -113,7 +114,7 @@ pub fn run_deferred_triggers(store: &mut dyn Store, session: &SessionInfo, cache
         may_suspend: false,
     };
     let runtime = Runtime::new(&catalog, session, &[]).with_routines(&host, &root, state.next_statement_number());
-    let fired = with_stack_for_calls(|| exec::fire_deferred_triggers(true, &runtime));
+    let fired = session.limits.enforce(0, || with_large_stack(|| exec::fire_deferred_triggers(true, &runtime)));
     let fired = session.flush_notifications(&mut shared.view(None), fired);
     let mut kept = lock_session_state(&session.state);
     (kept.deferred.trigger_queue, kept.changed_settings) = (None, Vec::new());
@@ -125,11 +126,11 @@ pub(crate) fn with_read_only_routines<T>(
     catalog: &Arc<Catalog>,
     session: &SessionInfo,
     caches: &Caches,
-    run: impl FnOnce(&Runtime<'_>) -> T,
-) -> T {
+    run: impl FnOnce(&Runtime<'_>) -> Result<T>,
+) -> Result<T> {
     let root = Runtime::new(catalog, session, &[]);
     if catalog.routines.is_empty() {
-        return run(&root);
+        return session.limits.enforce(0, || with_large_stack(|| run(&root)));
     }
     let state = CallState::new(&root, catalog, caches.clone(), false);
     let host = Host {
@@ -140,5 +141,7 @@ pub(crate) fn with_read_only_routines<T>(
         is_nested: false,
         may_suspend: false,
     };
-    with_stack_for_calls(|| run(&Runtime::new(catalog, session, &[]).with_routines(&host, &root, 0)))
+    session
+        .limits
+        .enforce(0, || with_large_stack(|| run(&Runtime::new(catalog, session, &[]).with_routines(&host, &root, 0))))
 }

@@ -17,9 +17,6 @@ use crate::routines::SavedFrame;
 
 /// Maximum number of routines and triggers that are running at once.
 const CALL_DEPTH_MAX: usize = 500;
-/// The stack that one call may use: the limits on a statement keep it within 2 MiB, and the rest is for the interpreter.
-const CALL_STACK_BYTES: usize = 3 << 20;
-const STACK_SEGMENT_BYTES: usize = 8 << 20;
 
 pub(super) struct CallState<'a> {
     /// Holds the sequence values, row ids and memory of the client's statement. It runs no plan itself.
@@ -83,27 +80,17 @@ impl<'a> CallState<'a> {
         self.statements.set(u64::MAX / 2);
     }
 
-    /// Calls `run` one level deeper, and on a new stack segment if the current one may not be enough.
+    /// Calls `run` one level deeper.
     pub(super) fn nested<T>(&self, run: impl FnOnce() -> Result<T>) -> Result<T> {
         let depth = self.call_depth.get();
         if depth >= CALL_DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
                 .with_hint(format!("Routines and triggers may be nested at most {CALL_DEPTH_MAX} levels deep.")));
         }
+        rockpool_budget::check()?;
         self.call_depth.set(depth + 1);
-        // Only a filled segment counts as memory. Most of the first one is never touched.
-        let bytes = if depth > 0 && stacker::remaining_stack().is_none_or(|left| left < CALL_STACK_BYTES) {
-            STACK_SEGMENT_BYTES
-        } else {
-            0
-        };
-        let result = self.root.charge_memory_bytes(bytes).and_then(|()| with_stack_for_calls(run));
-        self.root.release_memory(bytes);
+        let result = rockpool_budget::with_large_stack(run);
         self.call_depth.set(depth);
         result
     }
-}
-
-pub(super) fn with_stack_for_calls<T>(run: impl FnOnce() -> T) -> T {
-    stacker::maybe_grow(CALL_STACK_BYTES, STACK_SEGMENT_BYTES, run)
 }
