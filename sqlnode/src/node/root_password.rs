@@ -35,7 +35,11 @@ impl RootPasswordSync {
         }
         let checks = self.mismatch.take().filter(|(known, _)| *known == stored).map_or(0, |(_, checks)| checks);
         if checks < INITIAL_PEER_QUERY_CHECKS || checks.is_multiple_of(CHECKS_PER_PEER_QUERY) {
-            let Some(verifier) = Verifier::parse(&stored) else { return Ok(()) };
+            let Some(verifier) = Verifier::parse(&stored) else {
+                tracing::error!("root's stored verifier can't be read; run `rockpool-node recover-root`");
+                self.mismatch = Some((stored, checks + 1));
+                return Ok(());
+            };
             if verify_password(&verifier, context.root_password.current()).await
                 || fetch_from_peers(context, members, &verifier).await
             {

@@ -137,3 +137,27 @@ async fn pages_cover_every_match_once() {
     let second = list_pools(database, &SubjectListRequest { after: first.next, ..Default::default() }).await.unwrap();
     assert!(first.pools.iter().chain(&second.pools).map(|it| it.pool_id.to_vec()).eq(ids) && second.next.is_empty());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_word_in_the_tables_is_an_error() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let ann = node.sign_up("ann").await;
+    node.create_pool(&ann, &[]).await;
+    let read_all = async || {
+        node.pools().list(ann.authorized(wire::ListPoolsRequest {})).await?;
+        node.auth().who_am_i(ann.authorized(wire::WhoAmIRequest {})).await
+    };
+    for (table, column) in [
+        ("members", "role"),
+        ("pools", "invites_from"),
+        ("pools", "history"),
+        ("accounts", "kind"),
+        ("devices", "kind"),
+    ] {
+        let reverse = format!("UPDATE meta.{table} SET {column} = reverse({column})");
+        node.database.transaction(|tx| tx.execute_script(&reverse)).await.unwrap();
+        assert_eq!(read_all().await.err().map(|status| status.code()), Some(Code::Internal), "{reverse}");
+        node.database.transaction(|tx| tx.execute_script(&reverse)).await.unwrap();
+        read_all().await.unwrap();
+    }
+}

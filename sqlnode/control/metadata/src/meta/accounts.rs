@@ -12,6 +12,7 @@ use super::pictures::{self, PictureOf};
 use super::restrictions::{self, Quota, Subject};
 use super::secrets::DeviceProof;
 use super::validate::LoginName;
+use super::words::Word;
 use crate::database::{DbError, Refusal, RefusalKind, Row, Tx, time, uuid};
 
 /// The column list that [`device_from_row`] expects, from `meta.devices d` joined with `key_of_device!`.
@@ -37,7 +38,7 @@ pub fn device_from_row(row: &Row) -> Result<Device, DbError> {
         id: DeviceId(row.uuid(0)?),
         account: AccountId(row.uuid(1)?),
         name: row.text(2)?.to_owned(),
-        kind: DeviceKind::from_word(row.text(3)?),
+        kind: DeviceKind::from_column(row, 3)?,
         signing_key: row.array(4)?,
         created_at_us: row.time_us(5)?,
         revoked_at_us: row.time_us_opt(6)?,
@@ -64,7 +65,7 @@ pub fn account_from_row(row: &Row) -> Result<Account, DbError> {
         id: AccountId(row.uuid(0)?),
         login_name: row.text(1)?.to_owned(),
         display_name: row.text(2)?.to_owned(),
-        kind: AccountKind::from_word(row.text(3)?),
+        kind: AccountKind::from_column(row, 3)?,
         expires_us: row.time_us_opt(4)?,
     })
 }

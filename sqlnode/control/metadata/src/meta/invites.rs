@@ -11,6 +11,7 @@ use super::accounts::{account_columns, account_from_row};
 use super::model::{Invite, Role};
 use super::pools::settings;
 use super::secrets;
+use super::words::Word;
 use crate::database::{DbError, Refusal, RefusalKind, Tx, time, uuid};
 
 #[doc(hidden)]
@@ -204,7 +205,7 @@ pub fn revoke_unauthorized(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError>
         &[uuid(pool.as_bytes())],
     )?;
     for row in rows {
-        let may = !row.value(1)?.is_null() && Role::from_word(row.text(1)?) >= invites_from;
+        let may = !row.value(1)?.is_null() && Role::from_column(&row, 1)? >= invites_from;
         if !may {
             end(tx, &row.uuid(0)?)?;
         }

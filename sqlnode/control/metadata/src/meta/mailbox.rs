@@ -1,7 +1,7 @@
 //! The tables of pools' mailboxes. The rules and the format of their records are in [`rockpool_trust::mailbox`].
 
 use prost::Message as _;
-use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryKind};
+use rockpool_proto::peer::v1::{EntryHeader, EntryKind};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_trust::Ledger;
 use rockpool_trust::mailbox::{MailboxError, MailboxStore, PoolMailbox};
@@ -94,7 +94,7 @@ impl MailboxStore for MailboxRows<'_, '_> {
                    WHERE pool_id = $1 AND device_id = $2 AND counter = $3 AND left_by IS NOT NULL";
         let params = self.params(author, [count(counter)]);
         let Some(row) = self.tx.query_opt(sql, &params)? else { return Ok(()) };
-        let header = Entry::decode(row.bytes(0)?).and_then(|entry| EntryHeader::decode(entry.header));
+        let header = EntryHeader::decode(super::stored_messages::decode_deposit(row.bytes(0)?)?.header);
         if header.is_ok_and(|header| matches!(header.kind(), EntryKind::Text | EntryKind::FileOffer)) {
             self.tx
                 .execute("DELETE FROM meta.deposits WHERE pool_id = $1 AND device_id = $2 AND counter = $3", &params)?;

@@ -13,6 +13,7 @@ use super::model::{History, Role};
 use super::pictures::{self, PictureOf};
 use super::pools::settings;
 use super::presence::{self, EndedPresence};
+use super::words::Word;
 use crate::database::{DbError, Tx, count, time, uuid};
 
 /// Adds a member, recording the pool's change number at which it joined.
@@ -35,7 +36,7 @@ pub fn insert(tx: &mut Tx<'_>, pool: PoolId, account: AccountId, role: Role, sin
 pub fn roles(tx: &mut Tx<'_>, pool: PoolId) -> Result<Vec<(AccountId, Role)>, DbError> {
     let sql = "SELECT account_id, role FROM meta.members WHERE pool_id = $1 ORDER BY joined_at, account_id";
     let rows = tx.query(sql, &[uuid(pool.as_bytes())])?;
-    rows.iter().map(|row| Ok((AccountId(row.uuid(0)?), Role::from_word(row.text(1)?)))).collect()
+    rows.iter().map(|row| Ok((AccountId(row.uuid(0)?), Role::from_column(row, 1)?))).collect()
 }
 
 /// Sets a member's role, and revokes its invites if the new role may not invite.

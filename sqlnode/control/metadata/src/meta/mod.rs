@@ -74,6 +74,7 @@ pub mod sweep;
 pub(crate) mod unlinked_devices;
 pub mod validate;
 pub mod webauthn;
+mod words;
 
 use tonic::metadata::MetadataMap;
 

@@ -10,6 +10,7 @@ use rockpool_types::Value;
 
 use super::accounts::{account_columns, account_from_row, device_columns, device_from_row, key_of_device, touch_pool};
 use super::model::{Device, History, Member, Pool, PoolSettings, Retention, Role};
+use super::words::Word;
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 /// Clock skew allowed between nodes when selecting the devices that a former member had before leaving.
@@ -21,7 +22,7 @@ pub fn role_of(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<Opti
         "SELECT role FROM meta.members WHERE pool_id = $1 AND account_id = $2",
         &[uuid(pool.as_bytes()), uuid(account.as_bytes())],
     )?;
-    row.map(|row| row.text(0).map(Role::from_word)).transpose()
+    row.map(|row| Role::from_column(&row, 0)).transpose()
 }
 
 /// Returns an account's role in a pool, or refuses if it is not a member.
@@ -41,8 +42,8 @@ pub fn settings(tx: &mut Tx<'_>, pool: PoolId) -> Result<PoolSettings, DbError> 
     let sql = "SELECT invites_from, history FROM meta.pools WHERE pool_id = $1";
     let row = tx.query_one(sql, &[uuid(pool.as_bytes())])?;
     Ok(PoolSettings {
-        invites_from: Role::from_word(row.text(0)?),
-        history: History::from_word(row.text(1)?),
+        invites_from: Role::from_column(&row, 0)?,
+        history: History::from_column(&row, 1)?,
         retention: read_retention(tx, pool)?,
     })
 }
@@ -139,7 +140,7 @@ fn read_pool(
     for row in tx.query(people, &key)? {
         let member = Member {
             account: account_from_row(&row)?,
-            role: Role::from_word(row.text(5)?),
+            role: Role::from_column(&row, 5)?,
             joined_at_us: row.time_us(6)?,
             since_change: row.count(7)?,
             left_at_us: row.time_us_opt(8)?,

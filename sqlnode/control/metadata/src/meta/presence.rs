@@ -16,6 +16,7 @@ use rockpool_types::Value;
 use super::accounts::{self, touch_pool};
 use super::model::{Caller, DeviceKind, SessionId};
 use super::restrictions::{self, Subject};
+use super::words::Word;
 use super::{leases, pools, restore};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
@@ -155,7 +156,7 @@ pub fn open(tx: &mut Tx<'_>, caller: &Caller, pool: PoolId, node: NodeId) -> Res
     )?;
     let row =
         tx.query_one("UPDATE meta.devices SET last_seen_at = $2 WHERE device_id = $1 RETURNING kind", &[device, now])?;
-    let weak_by_kind = matches!(DeviceKind::from_word(row.text(0)?), DeviceKind::Mobile | DeviceKind::Browser);
+    let weak_by_kind = matches!(DeviceKind::from_column(&row, 0)?, DeviceKind::Mobile | DeviceKind::Browser);
     Ok(OpenedPresence { presence_epoch, elsewhere, joined_at_us, before, expires_us, weak_by_kind })
 }
 

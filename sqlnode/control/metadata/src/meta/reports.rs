@@ -14,6 +14,7 @@ use rockpool_types::Value;
 
 use super::accounts::touch_pool;
 use super::model::AccountKind;
+use super::words::Word;
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 #[doc(hidden)]
@@ -48,8 +49,8 @@ fn reports_against(tx: &mut Tx<'_>, pool: PoolId, accused: DeviceId) -> Result<V
     )?;
     let mut filed = Vec::new();
     for row in rows {
-        let Some(cheat) = Misbehaviour::from_name(row.text(2)?) else { continue };
-        let is_full_member = AccountKind::from_word(row.text(1)?) == AccountKind::Person;
+        let cheat = Misbehaviour::from_column(&row, 2)?;
+        let is_full_member = AccountKind::from_column(&row, 1)? == AccountKind::Person;
         filed.push(FiledReport {
             by: AccountId(row.uuid(0)?),
             is_full_member,

@@ -8,9 +8,11 @@
 //!   retractions  tombstones of retracted messages, so that a late copy is refused
 //! ```
 
+use prost::Message as _;
 use rockpool_proto::limits::{
     ANNOUNCEMENTS_PINNED_MAX, DEPOSITS_PER_ACCOUNT_MAX, NOTICE_LIFE_MS, NOTICES_MAX, SAVED_MESSAGES_MAX,
 };
+use rockpool_proto::peer::v1::Entry;
 use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 use rockpool_trust::{EntryPin, LedgerChange};
 use rockpool_types::Value;
@@ -128,6 +130,10 @@ fn delete_deposits(tx: &mut Tx<'_>, found_by: &'static str, params: &[Value]) ->
 pub fn deposited(tx: &mut Tx<'_>, id: MessageId) -> Result<Option<Vec<u8>>, DbError> {
     let row = tx.query_opt(of_message!("SELECT entry FROM meta.deposits WHERE"), &id.to_params_with([]))?;
     row.map(|row| row.bytes(0).map(<[u8]>::to_vec)).transpose()
+}
+
+pub(crate) fn decode_deposit(stored: &[u8]) -> Result<Entry, DbError> {
+    Entry::decode(stored).map_err(|error| DbError::Fatal(format!("an entry of meta.deposits can't be read: {error}")))
 }
 
 /// Notifies an account of a message deposited for it, if it is a member and has not muted the pool.

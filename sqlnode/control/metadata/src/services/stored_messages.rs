@@ -166,7 +166,7 @@ fn read_deposited_message(
     whole: bool,
 ) -> Result<wire::Deposited, DbError> {
     let entry = if whole { stored_messages::deposited(tx, id)? } else { None };
-    let entry = entry.and_then(|entry| Entry::decode(entry.as_slice()).ok());
+    let entry = entry.map(|entry| stored_messages::decode_deposit(&entry)).transpose()?;
     Ok(wire::Deposited { id: Some(entry_ref(id)), entry, read: stored_messages::has_read(tx, id, reader)? })
 }
 

@@ -163,7 +163,10 @@ async fn get_overview(State(console): Shared, Extension(operator): Extension<Ope
     let (snapshot, metric_values) = console.refresh_gauges().await;
     let cluster = operator.superuser.then(|| {
         let members: Vec<_> = snapshot.status.nodes.iter().map(member_json).collect();
-        let backup_schedule = snapshot.backup_schedule.as_ref().map(ScheduleState::to_console_json);
+        let backup_schedule = match &snapshot.backup_schedule {
+            Ok(state) => state.as_ref().map(ScheduleState::to_console_json),
+            Err(error) => Some(ScheduleState::unreadable_console_json(error)),
+        };
         let id = snapshot.status.cluster_id.to_string();
         json!({
             "id": id,

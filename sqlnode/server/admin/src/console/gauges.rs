@@ -3,6 +3,7 @@
 
 use rockpool_backup::backup::unix_us;
 use rockpool_cluster::cluster::{NodeReport, NodeStatus};
+use rockpool_database::database::DbError;
 use rockpool_database::metrics::GaugeSample;
 use rockpool_pgwire::pg::SESSION_STATES;
 use rockpool_proto::cluster::v1::ResourceUsageReply;
@@ -126,13 +127,14 @@ fn lock_gauges(snapshot: &ClusterSnapshot, now_us: i64) -> [GaugeSample; 3] {
 fn backup_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 7] {
     let whole = snapshot.reports().flat_map(|report| &report.backups).filter(|backup| backup.fingerprint.is_some());
     let last = whole.max_by_key(|backup| backup.taken_at_us);
-    let scheduled = snapshot.backup_schedule.as_ref();
+    let scheduled = snapshot.backup_schedule.as_ref().ok().and_then(Option::as_ref);
+    let is_unreadable = matches!(snapshot.backup_schedule, Err(DbError::Fatal(_)));
     let restorable_us = scheduled.map_or(0, |it| unix_us(Timestamp(it.status.restorable_until)));
     [
         GaugeSample::unlabelled(
             "backup_schedule_interval_seconds",
             "The interval of scheduled incremental backups; 0 without a schedule",
-            Some(scheduled.map_or(0.0, |it| it.schedule.every_seconds as f64)),
+            (!is_unreadable).then(|| scheduled.map_or(0.0, |it| it.schedule.every_seconds as f64)),
         ),
         GaugeSample::unlabelled(
             "backup_schedule_restorable_timestamp_seconds",
@@ -147,7 +149,7 @@ fn backup_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 7] {
         GaugeSample::unlabelled(
             "backup_schedule_failing",
             "1 if the last attempt of a scheduled backup job failed",
-            Some(scheduled.is_some_and(|it| !it.status.errors.is_empty()).into()),
+            Some((is_unreadable || scheduled.is_some_and(|it| !it.status.errors.is_empty())).into()),
         ),
         GaugeSample::unlabelled(
             "backup_last_timestamp_seconds",

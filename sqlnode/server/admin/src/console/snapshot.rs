@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use rockpool_backup::backup::ScheduleState;
 use rockpool_cluster::cluster::{NodeReport, StatusReport};
 use rockpool_cluster::listen::ReadyState;
+use rockpool_database::database::DbError;
 use rockpool_proto::NodeId;
 use rockpool_proto::cluster::v1::ResourceUsageReply;
 
@@ -28,7 +29,7 @@ pub(super) struct ClusterSnapshot {
     /// The cluster's locks, or `None` without a leader.
     pub(super) locks: Option<Vec<LockGroup>>,
     /// The backup schedule in this node's replica, if there is one.
-    pub(super) backup_schedule: Option<ScheduleState>,
+    pub(super) backup_schedule: Result<Option<ScheduleState>, DbError>,
     /// Each member's mean duration of a Raft log sync, over the latest interval between snapshots in which it synced.
     pub(super) sync_seconds: BTreeMap<NodeId, f64>,
     /// The CPU and memory use of each member that reports it.
@@ -59,7 +60,8 @@ impl SnapshotCache {
             ReadyState::NotReady(why) => Some(why),
         };
         let locks = locks.ok().and_then(Result::ok);
-        let backup_schedule = ScheduleState::read_stale(&node.database).ok().flatten();
+        let backup_schedule =
+            if node.database.external().is_some() { Ok(None) } else { ScheduleState::read_stale(&node.database) };
         let mut snapshot = ClusterSnapshot {
             at: Instant::now(),
             status,

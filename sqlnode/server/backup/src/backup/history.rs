@@ -18,10 +18,15 @@ pub struct BackupHistory {
 }
 
 impl BackupHistory {
-    /// Loads the backup history from the data folder. An unreadable file counts as empty.
+    /// Loads the backup history from the data folder. No backup depends on it, so an unreadable file is only reported.
     pub fn open(folder: &Path) -> BackupHistory {
         let path = folder.join("backups.json");
-        let latest = read_small_file(&path).ok().flatten().and_then(|text| serde_json::from_str(&text).ok());
+        let text = read_small_file(&path).map_err(|error| error.to_string());
+        let latest = text
+            .and_then(|text| serde_json::from_str(text.as_deref().unwrap_or("[]")).map_err(|error| error.to_string()));
+        if let Err(error) = &latest {
+            tracing::warn!(target: log_target!(), error, "backups.json can't be read, so the console lacks earlier backups");
+        }
         BackupHistory { path: Mutex::new(path), latest: Mutex::new(latest.unwrap_or_default()) }
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rockpool_cluster::cluster::{AuditedCall, ServedBackup, require_member};
 use rockpool_database::audit::AuditLog;
-use rockpool_database::database::{Environment, SystemEnvironment};
+use rockpool_database::database::{DbError, Environment, SystemEnvironment};
 use rockpool_database::log_target;
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::backup_part::Part;
@@ -56,7 +56,7 @@ impl BackupService {
             }
             Some(_) => {}
         }
-        self.local.database.transaction(|tx| set_schedule(tx, schedule.as_ref())).await?;
+        self.local.database.transaction(|tx| set_schedule(tx, schedule.as_ref())).await.map_err(operator_status)?;
         Ok(Response::new(wire::SetScheduleReply {}))
     }
 
@@ -165,7 +165,23 @@ impl Backups for BackupService {
             node: status.node,
             errors: status.error_lines(),
         };
-        Ok(Response::new(self.local.database.transaction(read_state).await?.map(to_wire).unwrap_or_default()))
+        Ok(Response::new(
+            self.local
+                .database
+                .transaction(read_state)
+                .await
+                .map_err(operator_status)?
+                .map(to_wire)
+                .unwrap_or_default(),
+        ))
+    }
+}
+
+/// Unlike a device, an operator is told what can't be read.
+fn operator_status(error: DbError) -> Status {
+    match error {
+        DbError::Fatal(why) => Status::data_loss(why),
+        other => other.into(),
     }
 }
 

@@ -16,6 +16,7 @@
 //! A stateless node has no engine, and runs the same transactions on an existing database (`external`).
 
 mod auto_analyze;
+pub mod cluster_rows;
 mod databases;
 mod engine;
 mod executor;

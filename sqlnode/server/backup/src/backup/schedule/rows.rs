@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 
 use rockpool_cluster::error::StartError;
+use rockpool_database::database::cluster_rows::{delete_row, read_row, write_row};
 use rockpool_database::database::{Database, DbError, Refusal, RefusalKind, Tx};
 use rockpool_proto::cluster::v1 as wire;
-use rockpool_sql::Value;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::encryption::Recipients;
@@ -130,6 +129,16 @@ impl ScheduleState {
         database.run_in_open_transaction(&mut database.begin_stale()?, read_state)
     }
 
+    pub fn unreadable_console_json(error: &DbError) -> serde_json::Value {
+        serde_json::json!({
+            "destination": "(unknown)",
+            "encrypted": false,
+            "full_every_seconds": 0,
+            "keep_seconds": 0,
+            "errors": [error.to_string()],
+        })
+    }
+
     /// Returns what the console shows besides the metrics.
     pub fn to_console_json(&self) -> serde_json::Value {
         serde_json::json!({
@@ -140,20 +149,6 @@ impl ScheduleState {
             "errors": self.status.error_lines(),
         })
     }
-}
-
-fn read_row<T: DeserializeOwned>(tx: &mut Tx<'_>, name: &str) -> Result<Option<T>, DbError> {
-    let row = tx.query_opt("SELECT value FROM system.cluster WHERE name = $1", &[Value::text(name)])?;
-    Ok(row.and_then(|row| serde_json::from_str(row.text(0).ok()?).ok()))
-}
-
-fn write_row(tx: &mut Tx<'_>, name: &str, value: &impl Serialize) -> Result<(), DbError> {
-    let sql = "INSERT INTO system.cluster (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = $2";
-    tx.execute(sql, &[Value::text(name), Value::text(serde_json::json!(value).to_string())]).map(drop)
-}
-
-fn delete_row(tx: &mut Tx<'_>, name: &str) -> Result<(), DbError> {
-    tx.execute("DELETE FROM system.cluster WHERE name = $1", &[Value::text(name)]).map(drop)
 }
 
 pub(in crate::backup) fn read_state(tx: &mut Tx<'_>) -> Result<Option<ScheduleState>, DbError> {

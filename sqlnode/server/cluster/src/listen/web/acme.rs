@@ -140,7 +140,9 @@ impl AcmeClient {
 
     async fn stored_account(&self) -> Result<Option<Account>, AcmeError> {
         let stored = read_small_file(&self.account_file)?.map(Zeroizing::new);
-        let Some(credentials) = stored.and_then(|json| serde_json::from_str(&json).ok()) else { return Ok(None) };
+        let Some(json) = stored else { return Ok(None) };
+        let damaged = |_| format!("{} is damaged; delete it to make a new account", self.account_file.display());
+        let credentials = serde_json::from_str(&json).map_err(damaged)?;
         Ok(Some(self.account_builder()?.from_credentials(credentials).await?))
     }
 
