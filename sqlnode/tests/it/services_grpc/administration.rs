@@ -161,3 +161,16 @@ async fn an_unknown_word_in_the_tables_is_an_error() {
         read_all().await.unwrap();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_invite_of_a_suspended_account_admits_nobody_until_it_is_resumed() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let invite = wire::InviteRequest { pool_id: node.create_pool(&ann, &[]).await.into(), ..Default::default() };
+    let invite = node.pools().invite(ann.authorized(invite)).await.unwrap().into_inner().invite;
+    let join = async || node.pools().join(bob.authorized(wire::JoinRequest { invite: invite.clone() })).await;
+    change_account(&node.database, "ann", &Change::Suspend(String::new())).await.unwrap();
+    assert_refused(join().await, Code::FailedPrecondition, "can't invite");
+    change_account(&node.database, "ann", &Change::Resume(NoArguments {})).await.unwrap();
+    join().await.unwrap();
+}

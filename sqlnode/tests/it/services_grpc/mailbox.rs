@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use rockpool_metadata::administration::change_account;
 use rockpool_metadata::database::{count, uuid};
 use rockpool_metadata::meta::sweep::sweep;
+use rockpool_proto::cluster::v1::subject_change_request::Change;
 use rockpool_proto::limits::{MAILBOX_LIFE_MS, MAILBOXES_BYTES_PER_ACCOUNT_MAX, PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX};
 use rockpool_proto::meta::v1::{self as wire, ledgers_client::LedgersClient};
 use rockpool_proto::meta::v1::{
@@ -361,4 +363,30 @@ async fn moderator_deletes_the_copy_for_a_mentioned_member_but_not_a_whisper() {
         pool.store(wire::MailboxRequest { entries, moderation, ..Default::default() }).await.unwrap();
         assert_eq!(count_rows(&node, "SELECT 1 FROM meta.deposits").await, left);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspended_account_gets_no_push() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    let [ann, bob, cid] = [node.sign_up("ann").await, node.sign_up("bob").await, node.sign_up("cid").await];
+    let pool = Bytes::from(node.create_pool(&ann, &[&bob, &cid]).await);
+    subscribe(&node, &bob, format!("{PUSH_ORIGIN}/bob")).await.unwrap();
+    subscribe(&node, &cid, format!("{PUSH_ORIGIN}/cid")).await.unwrap();
+    change_account(&node.database, "bob", &Change::Suspend(String::new())).await.unwrap();
+    let mention = super::stored_messages::deposit_request(&pool, &ann, 1, &[&bob, &cid]);
+    node.stored_messages_client().deposit(ann.authorized(mention)).await.unwrap();
+    assert_eq!(cluster.pushes.next().await, format!("{PUSH_ORIGIN}/cid"));
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.push_subscriptions WHERE pushed_at IS NOT NULL").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_pool_does_not_wait_for_a_suspended_account() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let mut pool = Pool::create(&node, &ann, &bob).await;
+    change_account(&node.database, "bob", &Change::Suspend(String::new())).await.unwrap();
+    let begin_wait = "INSERT INTO meta.recovering_pools (pool_id) SELECT pool_id FROM meta.pools";
+    node.database.transaction(|tx| tx.execute_script(begin_wait)).await.unwrap();
+    pool.commit(&ann, Action::set_mailbox(false)).await;
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.recovering_pools").await, 0);
 }

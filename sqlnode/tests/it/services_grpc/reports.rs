@@ -1,5 +1,7 @@
 //! Tests of abuse reports, strikes and suspensions.
 
+use rockpool_metadata::administration::change_account;
+use rockpool_proto::cluster::v1::subject_change_request::Change;
 use rockpool_proto::limits::REPORT_OPEN_MS;
 use rockpool_proto::meta::v1::{self as wire, reports_client::ReportsClient};
 use rockpool_trust::{DeviceKeys, Misbehaviour, Report};
@@ -98,4 +100,19 @@ async fn concurrent_reports_are_counted_exactly_once() {
         assert_eq!(client.dismiss(eve.authorized(dismiss.clone())).await.unwrap_err().code(), Code::PermissionDenied);
         client.dismiss(ann.authorized(dismiss)).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reports_of_a_suspended_account_do_not_count() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let [ann, bob, cid, eve] = &sign_up_four_users(&node).await;
+    let pool = node.create_pool(ann, &[bob, cid, eve]).await;
+    for by in [ann, bob, cid] {
+        file_report(&node, by, report_request(&pool, by, eve, Misbehaviour::Flood)).await.unwrap();
+    }
+    change_account(&node.database, "cid", &Change::Suspend(String::new())).await.unwrap();
+    let mut stream = eve.open_stream(&node, &pool).await.expect("two strikes are left");
+    change_account(&node.database, "cid", &Change::Resume(Default::default())).await.unwrap();
+    stream.until_ended().await;
+    assert_eq!(eve.open_stream(&node, &pool).await.err().unwrap().code(), Code::PermissionDenied);
 }

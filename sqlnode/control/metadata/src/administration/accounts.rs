@@ -8,7 +8,7 @@ use super::common::{self, Listing};
 use crate::database::{Backend, DbError, Refusal, RefusalKind, Row, Tx, time, uuid};
 use crate::meta::model::AccountKind;
 use crate::meta::restrictions::{self, Quota, Subject};
-use crate::meta::{accounts, convert, membership, presence, sessions, stored_messages, validate};
+use crate::meta::{accounts, convert, membership, presence, reports, sessions, stored_messages, validate};
 
 struct AccountListing;
 
@@ -75,7 +75,9 @@ fn apply(tx: &mut Tx<'_>, account: AccountId, change: &Change) -> Result<(), DbE
         }
     }
     match change {
-        Change::Resume(_) => return restrictions::lift(tx, subject),
+        Change::Resume(_) => {
+            return restrictions::lift(tx, subject).and_then(|()| reports::recount_filed_by(tx, account));
+        }
         Change::SetQuotas(changes) => return common::set_quotas(tx, subject, changes),
         Change::Suspend(reason) => common::suspend(tx, subject, reason)?,
         Change::Delete(_) => restrictions::restrict(tx, subject, true, "")?,
@@ -89,7 +91,7 @@ fn apply(tx: &mut Tx<'_>, account: AccountId, change: &Change) -> Result<(), DbE
     for device in accounts::devices(tx, account)? {
         presence::withdraw(tx, device.id, |_| true)?;
     }
-    Ok(())
+    reports::recount_filed_by(tx, account)
 }
 
 /// Ends one of the account's memberships, or closes the account if none is left. Returns whether there is more to do.

@@ -76,6 +76,15 @@ pub fn account(tx: &mut Tx<'_>, id: AccountId) -> Result<Account, DbError> {
     account_from_row(&tx.query_one(sql, &[uuid(id.as_bytes())])?)
 }
 
+/// Returns false for an account that is suspended, deleted or expired. Whatever acts for an account without a call from
+/// it, or waits for one, must ask this.
+pub(crate) fn is_active(tx: &mut Tx<'_>, id: AccountId) -> Result<bool, DbError> {
+    match must_not_have_expired(tx, id) {
+        Err(DbError::Refused(_)) => Ok(false),
+        checked => checked.map(|_| true),
+    }
+}
+
 /// Refuses an account that has expired or is suspended. Otherwise returns its expiry time, if it has one.
 pub fn must_not_have_expired(tx: &mut Tx<'_>, id: AccountId) -> Result<Option<i64>, DbError> {
     restrictions::must_be_unrestricted(tx, Subject::Account(id))?;

@@ -7,7 +7,7 @@ use rockpool_proto::limits::POOL_OPEN_INVITES_MAX;
 use rockpool_proto::{AccountId, PoolId};
 use rockpool_types::Value;
 
-use super::accounts::{account_columns, account_from_row};
+use super::accounts::{account_columns, account_from_row, is_active};
 use super::model::{Invite, Role};
 use super::pools::settings;
 use super::secrets;
@@ -94,6 +94,7 @@ pub struct VerifiedInvite {
     created_us: i64,
     expires_us: i64,
     uses_left: u64,
+    is_creator_active: bool,
 }
 
 fn unknown_invite_error() -> DbError {
@@ -107,7 +108,7 @@ pub fn find(tx: &mut Tx<'_>, invite: &[u8; 32]) -> Result<VerifiedInvite, DbErro
     id.copy_from_slice(&invite[..16]);
     secret.copy_from_slice(&invite[16..]);
     let row = tx.query_opt(
-        "SELECT pool_id, secret_hash, expires_at, uses_left, created_at FROM meta.invites WHERE invite_id = $1",
+        "SELECT pool_id, secret_hash, expires_at, uses_left, created_at, created_by FROM meta.invites WHERE invite_id = $1",
         &[uuid(&id)],
     )?;
     let row = row.ok_or_else(unknown_invite_error)?;
@@ -120,16 +121,24 @@ pub fn find(tx: &mut Tx<'_>, invite: &[u8; 32]) -> Result<VerifiedInvite, DbErro
         expires_us: row.time_us(2)?,
         uses_left: row.count(3)?,
         created_us: row.time_us(4)?,
+        is_creator_active: is_active(tx, AccountId(row.uuid(5)?))?,
     })
 }
 
-/// Refuses an invite that has expired or is used up.
+/// Refuses an invite that has expired or is used up, or whose creator is suspended.
 pub fn must_be_open(tx: &Tx<'_>, invite: &VerifiedInvite) -> Result<(), DbError> {
     if invite.expires_us <= tx.now_us() {
         let text = "This invite has expired. Ask a member of the pool for a new one.";
         return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
     }
-    if invite.uses_left == 0 { Err(unknown_invite_error()) } else { Ok(()) }
+    if invite.uses_left == 0 {
+        return Err(unknown_invite_error());
+    }
+    if !invite.is_creator_active {
+        let text = "Whoever made this invite can't invite at present. Ask another member of the pool for one.";
+        return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
+    }
+    Ok(())
 }
 
 /// Refuses an invite created before the account left the pool, since the account may have saved the invite as a member.

@@ -4,6 +4,7 @@ use rockpool_proto::limits::PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX;
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_types::Value;
 
+use super::accounts;
 use crate::database::{DbError, Tx, count, time, uuid};
 
 pub(super) const TABLES: &[&str] = &[
@@ -56,7 +57,7 @@ pub(crate) fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), 
 }
 
 /// Returns the subscriptions to wake for something new in a pool, and records the push. They are those of the selected
-/// devices that are logged in and absent from the pool, unless their member has muted it.
+/// devices that are logged in and absent from the pool, unless their member has muted it or is suspended.
 pub(crate) fn take_due(
     tx: &mut Tx<'_>,
     pool: PoolId,
@@ -68,7 +69,10 @@ pub(crate) fn take_due(
         let sql = "SELECT device_id, endpoint, pushed_at FROM meta.push_subscriptions WHERE account_id = $1";
         for row in tx.query(sql, &[uuid(&account.0)])? {
             let (device, endpoint) = (DeviceId(row.uuid(0)?), row.text(1)?);
-            if is_selected(account, device) && is_due(tx, pool, device, row.time_us_opt(2)?)? {
+            if is_selected(account, device)
+                && is_due(tx, pool, device, row.time_us_opt(2)?)?
+                && accounts::is_active(tx, account)?
+            {
                 let sql = "UPDATE meta.push_subscriptions SET pushed_at = $3 WHERE device_id = $1 AND endpoint = $2";
                 tx.execute(sql, &[uuid(&device.0), Value::text(endpoint), time(tx.now_us())])?;
                 due.push(Subscription { device, endpoint: endpoint.to_owned() });

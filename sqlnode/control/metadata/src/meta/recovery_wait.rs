@@ -52,7 +52,7 @@ pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
     Ok(Some(RecoveryWait { devices, and_more, seconds_left }))
 }
 
-/// Returns a device's name, unless it cannot be expected back: it is revoked, logged out or no member's.
+/// Returns a device's name, unless it cannot be expected back: it is revoked, logged out or no active member's.
 fn name_if_awaited(tx: &mut Tx<'_>, pool: PoolId, id: DeviceId) -> Result<Option<String>, DbError> {
     let Some(device) = accounts::device(tx, id)?.filter(|device| device.revoked_at_us.is_none()) else {
         return Ok(None);
@@ -60,7 +60,8 @@ fn name_if_awaited(tx: &mut Tx<'_>, pool: PoolId, id: DeviceId) -> Result<Option
     let sql = "SELECT session_id FROM meta.sessions WHERE device_id = $1 AND ended_at IS NULL LIMIT 1";
     let is_placeholder = device.last_seen_us.is_none();
     let is_logged_in = is_placeholder || tx.query_opt(sql, &[uuid(&id.0)])?.is_some();
-    if !is_logged_in || pools::role_of(tx, pool, device.account)?.is_none() {
+    if !is_logged_in || !accounts::is_active(tx, device.account)? || pools::role_of(tx, pool, device.account)?.is_none()
+    {
         return Ok(None);
     }
     Ok(Some(format!("{}/{}", accounts::account(tx, device.account)?.login_name, device.name)))

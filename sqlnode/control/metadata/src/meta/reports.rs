@@ -12,7 +12,7 @@ use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_trust::{FiledReport, Misbehaviour, Report, Strikes};
 use rockpool_types::Value;
 
-use super::accounts::touch_pool;
+use super::accounts::{is_active, list_account_pools, touch_pool};
 use super::model::AccountKind;
 use super::words::Word;
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
@@ -49,14 +49,13 @@ fn reports_against(tx: &mut Tx<'_>, pool: PoolId, accused: DeviceId) -> Result<V
     )?;
     let mut filed = Vec::new();
     for row in rows {
+        let by = AccountId(row.uuid(0)?);
+        if !is_active(tx, by)? {
+            continue;
+        }
         let cheat = Misbehaviour::from_column(&row, 2)?;
         let is_full_member = AccountKind::from_column(&row, 1)? == AccountKind::Person;
-        filed.push(FiledReport {
-            by: AccountId(row.uuid(0)?),
-            is_full_member,
-            cheat,
-            at_ms: micros_to_ms(row.time_us(3)?),
-        });
+        filed.push(FiledReport { by, is_full_member, cheat, at_ms: micros_to_ms(row.time_us(3)?) });
     }
     Ok(filed)
 }
@@ -123,6 +122,19 @@ fn update_suspension(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<
         touch_pool(tx, pool)?;
     }
     Ok(strikes)
+}
+
+/// Counts the strikes again to which an account has contributed, after it was suspended or resumed.
+pub(crate) fn recount_filed_by(tx: &mut Tx<'_>, by: AccountId) -> Result<(), DbError> {
+    for pool in list_account_pools(tx, by)? {
+        let sql = "SELECT device_id FROM meta.reports WHERE pool_id = $1 AND account_id = $2";
+        for row in tx.query(sql, &[uuid(&pool.0), uuid(&by.0)])? {
+            let device = DeviceId(row.uuid(0)?);
+            let is_out = update_suspension(tx, pool, device)?.suspended_until_ms.is_some();
+            super::presence::withdraw(tx, device, |present| is_out && present.pool == pool)?;
+        }
+    }
+    Ok(())
 }
 
 fn suspension_end_time(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<Option<i64>, DbError> {

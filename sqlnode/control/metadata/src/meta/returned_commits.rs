@@ -81,6 +81,8 @@ pub(crate) fn apply(
             Some(Person { left: Some(left), .. }) if left.epoch >= first.epoch() => Some(to_us(left.ms)),
             // A first commit lists all members, and replaces what the tables said while the pool had no ledger.
             None if first.epoch() == Epoch(1) => None,
+            // A returned commit may have admitted an account that was deleted since.
+            _ if accounts::is_closed(tx, account)? => None,
             _ => continue,
         };
         effects.left.extend(membership::end(tx, pool, account, left_at_us)?);
