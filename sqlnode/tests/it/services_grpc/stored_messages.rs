@@ -136,3 +136,15 @@ async fn notices_expire_after_a_month_but_announcements_remain() {
         assert_eq!(count_rows(&node, "SELECT 1 FROM meta.deposits").await, 1 + notices);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unreadable_deposit_is_an_error() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let (pool_id, mut kept) = (Bytes::from(node.create_pool(&ann, &[&bob]).await), node.stored_messages_client());
+    kept.deposit(ann.authorized(deposit_request(&pool_id, &ann, 1, &[&bob]))).await.unwrap();
+    let damage = "UPDATE meta.deposits SET entry = decode('ff', 'hex')";
+    node.database.transaction(|tx| tx.execute_script(damage)).await.unwrap();
+    let collected = kept.collect(bob.authorized(wire::CollectRequest { pool_id, lacking: Vec::new() })).await;
+    assert_eq!(collected.unwrap_err().code(), Code::Internal);
+}

@@ -5,7 +5,7 @@ use rockpool_proto::limits::{
     ANNOUNCEMENTS_PINNED_MAX, KEPT_MESSAGE_BYTES_MAX, MESSAGE_TAGS_MAX, NOTICES_MAX, SAVED_MESSAGES_MAX,
 };
 use rockpool_proto::meta::v1::{self as wire, kept_server::Kept};
-use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryRef};
+use rockpool_proto::peer::v1::{EntryHeader, EntryRef};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use tonic::{Request, Response, Status};
 
