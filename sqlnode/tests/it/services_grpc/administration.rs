@@ -174,3 +174,16 @@ async fn the_invite_of_a_suspended_account_admits_nobody_until_it_is_resumed() {
     change_account(&node.database, "ann", &Change::Resume(NoArguments {})).await.unwrap();
     join().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_that_a_foreign_key_forbids_names_it_and_changes_nothing() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (database, ann) = (&node.database, node.sign_up("ann").await);
+    let pool = node.create_pool(&ann, &[]).await;
+    let sql = "CREATE TABLE billing (p uuid REFERENCES meta.pools); INSERT INTO billing SELECT pool_id FROM meta.pools";
+    database.transaction(|tx| tx.execute_script(sql)).await.unwrap();
+    let delete = Change::Delete(NoArguments {});
+    assert_refused(change_pool(database, "Kitchen", &delete).await, Code::FailedPrecondition, "billing_p_fkey");
+    assert_refused(change_account(database, "ann", &delete).await, Code::FailedPrecondition, "billing_p_fkey");
+    ann.open_stream(&node, &pool).await.expect("neither is marked as deleted");
+}

@@ -55,13 +55,11 @@ pub async fn change_account(
     name: &str,
     change: &Change,
 ) -> Result<wire::AccountDetails, DbError> {
-    let changed = database.transaction(|tx| {
-        let account = find(tx, name)?;
-        apply(tx, account, change).map(|()| account)
-    });
-    let account = changed.await?;
+    let account = database.transaction(|tx| find(tx, name)).await?;
     if matches!(change, Change::Delete(_)) {
-        while database.transaction(|tx| continue_deleting(tx, account)).await? {}
+        common::delete(database, |tx| apply(tx, account, change), |tx| continue_deleting(tx, account)).await?;
+    } else {
+        database.transaction(|tx| apply(tx, account, change)).await?;
     }
     database.transaction(|tx| details(tx, account)).await
 }

@@ -13,6 +13,8 @@ const PAGE_ROWS_DEFAULT: u32 = 100;
 const BATCH_ROWS: usize = 500;
 /// The number of transactions after which a listing returns what it has found so far.
 const BATCHES_PER_CALL_MAX: usize = 100;
+/// The steps of a deletion that share its first transaction, so that all but large ones are atomic.
+const ATOMIC_STEPS: usize = 8;
 
 pub(super) fn invalid(text: impl Into<String>) -> DbError {
     Refusal::new(RefusalKind::Invalid, text).into()
@@ -93,6 +95,29 @@ pub(super) fn must_not_be_deleted(tx: &mut Tx<'_>, subject: Subject) -> Result<(
         true => Err(deleted_error(subject)),
         false => Ok(()),
     }
+}
+
+/// Runs `begin`, and then `step` until it returns false. An error says what is in the way, such as an operator's foreign
+/// key, and whether anything is deleted.
+pub(super) async fn delete(
+    database: &dyn Backend,
+    begin: impl Fn(&mut Tx<'_>) -> Result<(), DbError> + Sync,
+    step: impl Fn(&mut Tx<'_>) -> Result<bool, DbError> + Sync,
+) -> Result<(), DbError> {
+    let refusal = |text: String| DbError::from(Refusal::new(RefusalKind::FailedPrecondition, text));
+    let begun = database.transaction(|tx| {
+        begin(tx)?;
+        (0..ATOMIC_STEPS).try_fold(true, |has_more, _| Ok(has_more && step(tx)?))
+    });
+    let mut has_more = begun.await.map_err(|error| match error {
+        DbError::Sql(error) => refusal(format!("{error}. Nothing was changed")),
+        other => other,
+    })?;
+    while has_more {
+        let unfinished = |error| refusal(format!("{error}. The deletion has begun: run it again with the id"));
+        has_more = database.transaction(&step).await.map_err(unfinished)?;
+    }
+    Ok(())
 }
 
 pub(super) fn deleted_error(subject: Subject) -> DbError {

@@ -54,9 +54,10 @@ pub async fn show_pool(database: &dyn Backend, name: &str) -> Result<wire::PoolD
 pub async fn change_pool(database: &dyn Backend, name: &str, change: &Change) -> Result<wire::PoolDetails, DbError> {
     // A lookup by name scans the table. In the writing transaction it would conflict with a change to any pool.
     let pool = database.transaction(|tx| find(tx, name)).await?;
-    database.transaction(|tx| apply(tx, pool, change)).await?;
     if matches!(change, Change::Delete(_)) {
-        while database.transaction(|tx| continue_deleting(tx, pool)).await? {}
+        common::delete(database, |tx| apply(tx, pool, change), |tx| continue_deleting(tx, pool)).await?;
+    } else {
+        database.transaction(|tx| apply(tx, pool, change)).await?;
     }
     database.transaction(|tx| details(tx, pool)).await
 }
