@@ -148,3 +148,29 @@ fn feed_moves_to_another_node_without_losing_or_doubling_a_row() -> Result<()> {
     assert_eq!(rows, (0..40).map(|n| format!("insert public.t {n}")).collect::<Vec<_>>());
     Ok(())
 }
+
+#[test]
+fn a_snapshot_of_any_kind_of_relation_has_its_rows_or_is_refused_by_name() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let node = start_node(folder.path(), &[])?;
+    run_transaction(
+        &node,
+        "CREATE TABLE r (id serial PRIMARY KEY) PARTITION BY RANGE (id);
+         CREATE TABLE middle PARTITION OF r DEFAULT PARTITION BY RANGE (id); CREATE TABLE leaf PARTITION OF middle DEFAULT;
+         CREATE TABLE parent (id int); CREATE TABLE child () INHERITS (parent);
+         INSERT INTO r VALUES (1); INSERT INTO child VALUES (1); INSERT INTO parent VALUES (2);
+         CREATE VIEW plain AS TABLE r; CREATE MATERIALIZED VIEW stored AS TABLE r",
+    )?;
+    let relations = tokio::runtime::Runtime::new()?.block_on(async {
+        let sql = "SELECT relname::text FROM pg_class WHERE relnamespace = 'public'::regnamespace";
+        anyhow::Ok(rockpool_e2e::sql::connect(&node).await?.query(sql, &[]).await?)
+    })?;
+    let has_row = |words: &[&str]| events(&node, words).is_ok_and(|all| all.iter().any(|it| it["event"] == "insert"));
+    for name in relations.iter().map(|row| row.get(0)) {
+        let words = ["--snapshot", "--table", name];
+        let is_refused = refusal(&node, &words).is_some_and(|why| why.contains(&format!("public.{name}")));
+        assert!(is_refused || has_row(&words), "{name}");
+    }
+    assert!(has_row(&["--snapshot", "--table", "r", "--table", "middle", "--table", "leaf"]));
+    Ok(())
+}

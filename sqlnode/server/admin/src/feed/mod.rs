@@ -2,6 +2,7 @@
 //! caller's pace, and keeps the history that a slow caller still needs.
 
 mod holds;
+mod partitions;
 mod service;
 mod stream;
 mod wire;

@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::holds::{FeedHolds, Progress};
+use super::partitions::check_partitions;
 use super::stream::{FeedStream, engine_status, run_blocking};
 use super::wire::feed_status;
 
@@ -60,6 +61,9 @@ impl FeedService {
         let filter = TableFilter::parse(&request.tables).map_err(feed_status)?;
         // After this, the replica has every commit that any node has put in a cursor.
         let called_at = self.engine.begin().await.map_err(engine_status)?.read_timestamp();
+        if !request.tables.is_empty() {
+            self.database.read_snapshot(|tx| check_partitions(tx, &request.tables)).await?;
+        }
         let (cursor, engine) = (self.first_cursor(&request, called_at).await?, self.engine.clone());
         let feed = run_blocking(move || {
             let history = engine.history().map_err(engine_status)?;
