@@ -7,11 +7,12 @@ mod locks;
 mod range_drop;
 mod staging;
 
+pub use disk::WriteClass;
 pub use history::HistoryHold;
 pub use locks::LockOwner;
 
 use crate::change_capture::ChangeCapture;
-use crate::clock;
+use crate::clock::{self, CommitClock};
 use crate::commit_history::CommitHistory;
 use crate::compat::TransportService;
 use crate::error::EngineError;
@@ -52,6 +53,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval for advancing the safe point and measuring disk usage.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
 
+type Classifier<'a> = dyn Fn(&BTreeMap<Vec<u8>, Option<Vec<u8>>>) -> WriteClass + Sync + 'a;
+
 /// A handle to a node's storage engine. Clones share the same engine.
 #[derive(Clone)]
 pub struct Engine {
@@ -66,6 +69,7 @@ struct SharedState {
     transport: Arc<Transport>,
     status: watch::Receiver<Arc<EngineStatus>>,
     position: Arc<Mutex<ReadPosition>>,
+    commit_clock: Arc<CommitClock>,
     scrubber: Arc<Scrubber>,
     capture: Arc<ChangeCapture>,
     staging: Staging,
@@ -138,6 +142,7 @@ impl Engine {
             capture: running.capture,
             staging,
             position: running.position,
+            commit_clock: running.commit_clock,
             next_request: AtomicU64::new(1),
             next_txn: AtomicU64::new(first_txn),
             open_requests: AtomicUsize::new(0),
@@ -219,6 +224,16 @@ impl Engine {
 
     /// Commits a transaction of any size. Returns the commit timestamp, or `None` if it was read-only.
     pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, EngineError> {
+        self.commit_classified(transaction, &|_| WriteClass::Ordinary).await
+    }
+
+    /// Like [`Engine::commit`]. `classify` is asked only when space is short.
+    #[doc(hidden)]
+    pub async fn commit_classified(
+        &self,
+        transaction: Transaction,
+        classify: &Classifier<'_>,
+    ) -> Result<Option<Timestamp>, EngineError> {
         if transaction.is_read_only() {
             return Ok(None);
         }
@@ -227,7 +242,7 @@ impl Engine {
         }
         let txn = self.new_txn_id();
         let commit = transaction.into_commit(txn);
-        self.admit_writes(&commit.writes)?;
+        self.admit_writes(&commit.writes, classify)?;
         let (group, read_timestamp) = (commit.group, commit.read_timestamp);
         match self.try_request(|request| Input::Commit { request, commit }).await? {
             Some(Reply::Committed { timestamp }) => Ok(Some(timestamp)),

@@ -58,8 +58,12 @@ mod workers;
 
 pub use aliases::*;
 pub use change_capture::{SafePointHold, WriteIndexHold};
+#[doc(hidden)]
+pub use clock::now as read_clocks;
 pub use compat::{TransportService, preview};
 pub use dry_run::repair_stores;
+#[doc(hidden)]
+pub use engine::WriteClass;
 pub use engine::{Engine, HistoryHold, LockOwner};
 pub use error::{EngineError, ErrorClass};
 pub use folder::create_folder_durably;

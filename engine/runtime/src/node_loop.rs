@@ -9,7 +9,7 @@
 //!
 //! A leader sends entries before syncing them itself. Inputs that arrive during a sync form the next iteration's batch.
 
-use crate::clock;
+use crate::clock::{self, CommitClock};
 use crate::failure::EngineFailure;
 use crate::inbox::Inbox;
 use crate::inline::{LogWriter, StateWriter};
@@ -45,6 +45,7 @@ pub(crate) struct NodeLoop {
     pub(crate) publisher: StatusPublisher,
     pub(crate) failure: Arc<EngineFailure>,
     pub(crate) position: Arc<Mutex<ReadPosition>>,
+    pub(crate) commit_clock: Arc<CommitClock>,
     /// The outgoing messages of this iteration of the node loop, which must not be sent before the read lease is
     /// published.
     pub(crate) sends: Vec<(NodeId, TrafficClass, bytes::Bytes)>,
@@ -96,9 +97,12 @@ impl NodeLoop {
                     _ => {}
                 }
             }
+            self.node.set_timestamp_lead(self.commit_clock.lead_ms.load(Ordering::Relaxed));
             self.node.set_log_space(self.space.log_bytes.load(Ordering::Relaxed));
             self.process_inputs(now, &mut inputs, &mut replies)?;
             let group = Config::FIRST_GROUP;
+            let offset_ms = self.node.commit_clock_ms(group, now).wrapping_sub(now.time.0 / 1_000).cast_signed();
+            self.commit_clock.offset_ms.store(offset_ms, Ordering::Relaxed);
             let (lease, last_commit) = (self.node.read_lease(group), self.node.last_commit(group));
             *self.position.lock() = ReadPosition { turn: now.time, lease, last_commit };
             if self.publisher.urgent || self.publisher.due.is_some_and(|due| due <= now.time) {

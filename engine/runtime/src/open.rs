@@ -1,7 +1,7 @@
 //! Engine startup: opens the stores, starts the node and spawns its threads.
 
 use crate::change_capture::ChangeCapture;
-use crate::clock;
+use crate::clock::{self, CommitClock};
 use crate::dry_run::{check_stores, repair_stores, start_error};
 use crate::error::EngineError;
 use crate::failure::{EngineFailure, open_error};
@@ -38,6 +38,7 @@ pub(crate) struct RunningEngine {
     pub(crate) failure: Arc<EngineFailure>,
     pub(crate) status: watch::Receiver<Arc<EngineStatus>>,
     pub(crate) position: Arc<Mutex<ReadPosition>>,
+    pub(crate) commit_clock: Arc<CommitClock>,
     pub(crate) scrubber: Arc<Scrubber>,
     pub(crate) capture: Arc<ChangeCapture>,
     pub(crate) threads: Vec<JoinHandle<()>>,
@@ -105,6 +106,7 @@ pub(crate) fn start_engine(
     let (links, waker) =
         Links::new(transport.clone()).map_err(|error| fail(format!("can't create the event poller: {error}")))?;
     inbox.set_waker(waker);
+    let commit_clock = Arc::<CommitClock>::default();
     let (log, position) = (SharedLog::new(log), Arc::<Mutex<ReadPosition>>::default());
     let (scrubber, scrub) = Scrubber::new(options, seed, store.clone(), inbox.clone(), failure.clone(), status.clone());
     let capture = Arc::<ChangeCapture>::default();
@@ -121,6 +123,7 @@ pub(crate) fn start_engine(
         publisher,
         failure: failure.clone(),
         position: position.clone(),
+        commit_clock: commit_clock.clone(),
         sends: Vec::new(),
     };
     let mut threads = Threads { folder, failure: &failure, handles: Vec::new() };
@@ -147,7 +150,18 @@ pub(crate) fn start_engine(
         move || monitor.run(&failure.outage)
     })?;
     let threads = threads.handles;
-    Ok(RunningEngine { failure, status, position, scrubber, capture, threads, disk_bytes, space, state: store })
+    Ok(RunningEngine {
+        failure,
+        status,
+        position,
+        commit_clock,
+        scrubber,
+        capture,
+        threads,
+        disk_bytes,
+        space,
+        state: store,
+    })
 }
 
 struct Threads<'a> {

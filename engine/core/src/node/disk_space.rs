@@ -124,6 +124,18 @@ impl SpacePolicy {
         true
     }
 
+    /// Decides whether the released reserve has room for a commit that [`SpacePolicy::admit`] has refused, but that
+    /// administers or finishes something.
+    #[doc(hidden)]
+    pub fn admit_from_reserve(&mut self, bytes: u64) -> bool {
+        let cost = bytes.saturating_mul(2);
+        let fits = cost <= self.spare_bytes / 2;
+        if fits {
+            self.spare_bytes -= cost;
+        }
+        fits
+    }
+
     /// Decides whether one transaction may take `bytes` of disk space. It must never be the one to make the disk full,
     /// since that stops the writes of all others.
     pub fn admit_large(&mut self, bytes: u64) -> bool {

@@ -165,7 +165,7 @@ impl Group {
                 self.propose_abort(origin, commit.txn, commit.read_timestamp, RequestKind::Commit)
             }
             ValidationResult::Admitted => {
-                let wall_ms = self.clocks.clamped_wall_ms(context.now);
+                let wall_ms = self.clocks.timestamp_ms(context.now);
                 let Some(timestamp) = leader.timestamp(meta.last_commit, commit.read_timestamp, wall_ms) else {
                     return Some(LeaderAnswer::Aborted);
                 };

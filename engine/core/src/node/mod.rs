@@ -187,6 +187,21 @@ impl Node {
         self.groups.values_mut().for_each(|group| group.retention.space_bytes = bytes);
     }
 
+    /// Returns the wall time by which this node would date a commit, without the lead.
+    #[doc(hidden)]
+    pub fn commit_clock_ms(&self, group: GroupId, now: Now) -> u64 {
+        self.groups.get(&group).map_or(now.wall_ms, |group| group.clocks.clamped_wall_ms(now))
+    }
+
+    /// Makes commit timestamps run ahead of the clock. They never decrease, so after a clock was set back, only a known
+    /// lead lets them tell the time.
+    #[doc(hidden)]
+    pub fn set_timestamp_lead(&mut self, lead_ms: u64) {
+        for group in self.groups.values_mut() {
+            group.clocks.lead_ms = lead_ms;
+        }
+    }
+
     pub fn status(&self) -> Status {
         Status { node: self.config.node, groups: self.groups.values().map(Group::status).collect() }
     }

@@ -68,7 +68,7 @@ impl Group {
         if !fit_in_publish(contended.iter().chain(&referenced).copied()) {
             return Some(LeaderAnswer::TooOld);
         }
-        let wall_ms = self.clocks.clamped_wall_ms(context.now);
+        let wall_ms = self.clocks.timestamp_ms(context.now);
         let Some(timestamp) = leader.timestamp(meta.last_commit, read_timestamp, wall_ms) else {
             return self.propose_abort(origin, txn, read_timestamp, RequestKind::Commit);
         };

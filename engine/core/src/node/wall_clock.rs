@@ -33,6 +33,8 @@ pub(super) struct WallClocks {
     others: BTreeMap<NodeId, i64>,
     median: Option<i64>,
     ticks: u64,
+    /// See [`Node::set_timestamp_lead`](super::Node::set_timestamp_lead).
+    pub(super) lead_ms: u64,
 }
 
 fn wall_clock_offset_ms(time: Time, wall_ms: u64) -> i64 {
@@ -50,6 +52,11 @@ impl WallClocks {
         let (least, most) =
             (median.saturating_sub(CLOCK_OFFSET_TOLERANCE_MS), median.saturating_add(CLOCK_OFFSET_TOLERANCE_MS));
         now.wall_ms.clamp(wall_ms_from_offset(now.time, least), wall_ms_from_offset(now.time, most))
+    }
+
+    /// Returns the wall clock part of the next commit timestamp.
+    pub(super) fn timestamp_ms(&self, now: Now) -> u64 {
+        self.clamped_wall_ms(now).saturating_add(self.lead_ms)
     }
 
     /// Samples this node's wall clock and returns its accepted offset from the monotonic clock.

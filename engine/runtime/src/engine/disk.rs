@@ -1,6 +1,6 @@
 //! The engine's API for a full or damaged disk.
 
-use super::{Engine, SharedState};
+use super::{Classifier, Engine, SharedState};
 use crate::clock;
 use crate::commit_history::CommitHistory;
 use crate::error::EngineError;
@@ -15,6 +15,19 @@ use std::time::Duration;
 const RECLAIM_PERIOD: Duration = Duration::from_secs(1);
 /// How long overwritten versions remain readable while space is needed.
 const RECLAIM_KEEP_US: u64 = 5_000_000;
+/// The periods that a full leader has to hand over, before it shortens the history of nodes that may have room.
+const HAND_OVER_PERIODS: u32 = 10;
+
+/// How a full disk treats a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WriteClass {
+    /// It is admitted if it only deletes, or writes schema keys.
+    Ordinary,
+    /// It may use the released reserve.
+    Essential,
+    /// It adds data, even if under schema keys.
+    Growing,
+}
 
 impl Engine {
     pub fn disk_space(&self) -> DiskSpace {
@@ -42,7 +55,11 @@ impl Engine {
     }
 
     /// Fails unless this node's disk accepts writes and has room for these.
-    pub(super) fn admit_writes(&self, writes: &BTreeMap<Vec<u8>, Option<Vec<u8>>>) -> Result<(), EngineError> {
+    pub(super) fn admit_writes(
+        &self,
+        writes: &BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+        classify: &Classifier<'_>,
+    ) -> Result<(), EngineError> {
         if let Some(cause) = self.outage() {
             return Err(cause);
         }
@@ -51,14 +68,15 @@ impl Engine {
         let frees_space = || {
             let schema = self.shared.schema_keys.lock();
             writes.iter().all(|(key, value)| value.is_none() || schema.contains(key))
+                && classify(writes) != WriteClass::Growing
         };
         let space = &self.shared.space;
-        let mut policy = space.policy.lock();
-        match policy.admit(clock::now().time, bytes, frees_space) {
-            true => Ok(()),
-            false if policy.is_full() && !frees_space() => Err(space.full_error()),
-            false => Err(space.too_large_error(bytes)),
+        let is_admitted = space.policy.lock().admit(clock::now().time, bytes, frees_space);
+        if is_admitted || (classify(writes) == WriteClass::Essential && space.policy.lock().admit_from_reserve(bytes)) {
+            return Ok(());
         }
+        let is_full = space.policy.lock().is_full();
+        Err(if is_full && !frees_space() { space.full_error() } else { space.too_large_error(bytes) })
     }
 
     /// Fails unless this node's disk has room for a staged transaction that writes `bytes`.
@@ -78,13 +96,20 @@ impl Engine {
     /// Frees the space of deleted data within seconds whenever the disk is full. Runs until the engine is dropped.
     pub(super) async fn reclaim_space(shared: Weak<SharedState>) {
         let (mut history, mut requested) = (CommitHistory::default(), Timestamp::ZERO);
+        let (mut wanted, mut periods_full) = (Timestamp::ZERO, 0_u32);
         loop {
             tokio::time::sleep(RECLAIM_PERIOD).await;
             let Some(engine) = shared.upgrade().map(|shared| Engine { shared }) else { return };
             let (group, status, now) = (engine.shared.group, engine.status(), clock::now().time);
             history.record(now, status.group(group).map_or(Timestamp::ZERO, |replica| replica.last_commit));
-            let is_early = engine.shared.space.policy.lock().reclaims_early(now, status.leads(group));
-            if let Some(safe_point) = history.safe_point(now, RECLAIM_KEEP_US).filter(|at| is_early && *at > requested)
+            periods_full = if engine.disk_space().full { periods_full.saturating_add(1) } else { 0 };
+            let is_alone = status.group(group).is_some_and(|replica| replica.voters.len() == 1);
+            let stays_leader = status.leads(group) && (is_alone || periods_full > HAND_OVER_PERIODS);
+            let is_early = engine.shared.space.policy.lock().reclaims_early(now, stays_leader);
+            wanted = history.safe_point(now, RECLAIM_KEEP_US).filter(|_| is_early).unwrap_or(wanted);
+            // What a backup still needs is collected once it has been written, however late that is.
+            let safe_point = engine.shared.capture.limit_safe_point(wanted);
+            if safe_point > requested
                 && engine.request(|request| Input::Collect { request, group, safe_point }).await == Ok(Reply::Done)
             {
                 requested = safe_point;

@@ -3,7 +3,8 @@
 use super::{Engine, expect_done};
 use crate::change_capture::WriteIndexHold;
 use crate::error::EngineError;
-use rockpool_engine::{FoundWrites, History, Input, Timestamp, Transaction, WriteQuery};
+use rockpool_engine::{FoundWrites, History, Input, Now, Timestamp, Transaction, WriteQuery};
+use std::sync::atomic::Ordering;
 use tokio_util::sync::DropGuard;
 
 /// Keeps the cluster's safe point at or before a timestamp until it is dropped, whichever node is the leader.
@@ -13,6 +14,20 @@ pub struct HistoryHold {
 }
 
 impl Engine {
+    /// Reads the clock that dates commits: the voters' median, which follows a jump only after minutes. It is valid once a
+    /// transaction has begun.
+    #[doc(hidden)]
+    pub fn commit_clock(&self) -> Now {
+        let (time, offset_ms) = (crate::clock::now().time, self.shared.commit_clock.offset_ms.load(Ordering::Relaxed));
+        Now { time, wall_ms: (time.0 / 1_000).saturating_add_signed(offset_ms) }
+    }
+
+    /// Makes the timestamps that this node assigns as the leader run ahead of that clock.
+    #[doc(hidden)]
+    pub fn set_timestamp_lead(&self, lead_ms: u64) {
+        self.shared.commit_clock.lead_ms.store(lead_ms, Ordering::Relaxed);
+    }
+
     /// Begins a transaction that sees the commits up to `at`. Fails with
     /// [`TransactionError::TooOld`](rockpool_engine::TransactionError::TooOld) unless `at` lies between the safe point
     /// and the read timestamp of a transaction on this node.
