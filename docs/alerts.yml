@@ -140,6 +140,21 @@ groups:
           summary: "Recent commits are in no backup."
           description: "See rockpool-node backup status. After six hours, the time since the last backup can no longer be covered."
 
+      - alert: RockpoolClockDoubted
+        expr: rockpool_clock_doubted == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} doubts its clock, and deletes nothing by age."
+          description: "rockpool-node doctor says why."
+
+      - alert: RockpoolPreparedTransactionWaits
+        expr: max by (job) (rockpool_sql_oldest_prepared_transaction_seconds) > 600
+        labels: { severity: warning }
+        annotations:
+          summary: "A prepared transaction has reserved its rows for ten minutes."
+          description: "Find it in pg_prepared_xacts, and commit it or roll it back."
+
       - alert: RockpoolWebCertificateEnds
         expr: rockpool_web_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 1h

@@ -40,6 +40,14 @@ pub mod cluster {
     }
 }
 
+/// Checks of a node's safeguards, and an operator's ways out.
+#[doc(hidden)]
+pub mod operations {
+    pub mod v1 {
+        include!(concat!(env!("OUT_DIR"), "/rockpool.operations.v1.rs"));
+    }
+}
+
 /// Messages between a device and the cluster.
 pub mod meta {
     pub mod v1 {

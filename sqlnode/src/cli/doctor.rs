@@ -15,7 +15,7 @@ use super::{block_on, print_stdout};
 pub(super) fn command(data: Arg) -> Command {
     let config = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
     Command::new("doctor")
-        .about("Check clocks, disk latency, limits, DNS, certificates, STUN and TURN")
+        .about("Check clocks, backups, disk latency, limits, DNS, certificates, STUN and TURN")
         .after_help(
             "It uses the settings of the node's last start. Exits with 1 if it finds a problem, and 0 for warnings.",
         )

@@ -22,6 +22,7 @@ mod join_folder;
 mod manual;
 mod migrate;
 mod ready;
+mod recover;
 mod remove;
 mod scrub;
 mod start;
@@ -97,6 +98,8 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
         Some(("restore", matches)) => backup::restore(matches),
         Some(("migrate", matches)) => migrate::run(matches),
         Some(("mark-restored", matches)) => migrate::mark_restored(matches),
+        Some(("recover-root", matches)) => recover::recover_root(matches),
+        Some(("confirm-clock", matches)) => recover::confirm_clock(matches),
         Some(("status", matches)) => status::run(matches),
         Some(("doctor", matches)) => doctor::run(matches),
         Some(("ready", matches)) => ready::run(matches),
@@ -195,6 +198,7 @@ fn command() -> Command {
         .subcommands([doctor::command(data()), ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
         .subcommands(migrate::commands(data()))
+        .subcommands(recover::commands(data()))
         .subcommands(administration::commands(data()))
         .subcommands([audit::command(data()), changes::command(data()), ca::command(data())])
         .subcommands(manual::commands())

@@ -26,8 +26,9 @@ use rockpool_runtime::{Engine, GroupStatus, NodeId, Role};
 use tokio::time::{Instant, sleep_until};
 
 use super::folder_check::{engine_failure, root_cause};
+use super::full_disk::hand_over_when_full;
 use super::root_password::RootPasswordSync;
-use super::{NodeContext, NodeState, identify};
+use super::{NodeContext, NodeState, clock, identify};
 
 /// Timeout for announcing this node's addresses to another member.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -59,6 +60,7 @@ pub(super) async fn run(context: Arc<NodeContext>, engine: Engine) {
     let reconciled = tokio::select! {
         biased;
         reconciled = run_reconciler(&context, &engine) => reconciled,
+        never = hand_over_when_full(&context, &engine) => match never {},
         Err(error) = maintain_services(&context, has_services) => Err(error),
         refusal = locked_out() => Err(refusal),
     };
@@ -207,7 +209,9 @@ async fn execute_reconciler_output(
 async fn finish_startup(context: &NodeContext) -> Result<bool, StartError> {
     // Announce to the other members first: a removed node would otherwise wait for a majority forever.
     let alone = context.table.all().len() == 1;
-    if !alone {
+    if alone {
+        context.dated.cancelled().await;
+    } else {
         adopt_member_list(context, announce_self(context).await?)?;
     }
     while retry_until_majority(context, "its catalog", || compat::is_catalog_outdated(&context.database)).await? {
@@ -250,6 +254,8 @@ async fn prepare_tables(context: &NodeContext) -> Result<(), StartError> {
 }
 
 pub(super) async fn open_services(context: &NodeContext) -> Result<(), StartError> {
+    // A majority is up now, which it may not have been at the last check.
+    clock::check(context).await;
     let coordinators =
         Coordinators::start(context.database.clone(), Arc::clone(&context.table) as _, context.ice.clone());
     let services = retry_until_majority(context, "the metadata services", || {

@@ -4,20 +4,23 @@
 //! ```text
 //!   start:  folder checked, locked -> ports bound -> identity (create a cluster, join one, or resume) -> engine open
 //!           -> listeners serve -> [a majority] -> system tables -> announced -> services open -> ready
-//!   stop:   leadership handed over -> sessions and streams drained -> engine closed -> listeners closed
+//!   stop:   leadership handed over -> sessions and streams drained -> last backup -> engine closed -> listeners closed
 //! ```
 //!
 //! Ports are bound first, so a node whose port is in use does not consume its join token. Steps that need a majority
 //! run after the listeners start, because Raft traffic uses them. A node with an external store has no engine, and waits
 //! for its database in place of a majority (`stateless`).
 
+mod clock;
 mod folder_check;
+mod full_disk;
 mod identify;
 mod maintenance;
 mod migration;
 mod probe;
 mod push_client;
 mod root_password;
+mod scheduled_backups;
 mod stateless;
 #[cfg(test)]
 mod tests;
@@ -34,8 +37,9 @@ use probe::NodeProbe;
 use rockpool_admin::administration::AdministrationService;
 use rockpool_admin::console::{Console, DataSources, StatisticsService, UserAccess};
 use rockpool_admin::feed::FeedService;
+use rockpool_admin::operations::OperationsService;
 use rockpool_admin::rotation::{NodeCredentials, RotationService, follow_rotations, link_tls_options};
-use rockpool_backup::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups, run_schedule};
+use rockpool_backup::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups};
 use rockpool_cluster::admission::DescriptorBudget;
 use rockpool_cluster::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
 use rockpool_cluster::config::{Config, WebUrl};
@@ -47,7 +51,8 @@ use rockpool_cluster::listen::stun::serve_stun;
 use rockpool_cluster::listen::web::WebListener;
 use rockpool_cluster::listen::{GrpcServer, LateRoutes, bind, http_acceptor, serve_http};
 use rockpool_database::address::is_loopback;
-use rockpool_database::database::{Database, ExternalStore, SystemEnvironment};
+use rockpool_database::clock::NodeClock;
+use rockpool_database::database::{Database, ExternalStore};
 use rockpool_database::locks::LockTimes;
 use rockpool_database::memory::default_sql_memory;
 use rockpool_database::metrics::Metrics;
@@ -60,6 +65,7 @@ use rockpool_metadata::web_push::PushSettings;
 use rockpool_pgwire::pg::{PgOptions, PgSecrets, PgServer};
 use rockpool_runtime::{Engine, EngineOptions, GroupStatus};
 use rockpool_sql::Caches;
+use scheduled_backups::BackupTask;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -77,6 +83,9 @@ const SQL_DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const COORDINATOR_DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for transferring leadership at shutdown.
 const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long the SQL clients of a single node wait for the timeline to record its start.
+const DATING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A node's lifecycle state.
 #[derive(Clone, Debug)]
@@ -106,6 +115,7 @@ pub struct Node {
     /// Stops the gRPC and HTTP listeners.
     closing: CancellationToken,
     tasks: TaskTracker,
+    backups: BackupTask,
 }
 
 /// State shared by a running node's components.
@@ -117,6 +127,9 @@ struct NodeContext {
     /// `None` on a stateless node.
     engine: Option<Engine>,
     database: Database,
+    clock: Arc<NodeClock>,
+    /// Cancelled once the timeline has this start. An earlier commit would count towards the run before.
+    dated: CancellationToken,
     late: LateRoutes,
     metrics: Arc<Metrics>,
     coordinators: Arc<Mutex<Option<Coordinators>>>,
@@ -147,7 +160,8 @@ impl Node {
         let checked = tokio::task::spawn_blocking(move || folder_check::check_folder(&data)).await;
         checked.map_err(|error| StartError::Store(error.to_string()))??;
         let folder = Arc::new(DataFolder::open(&config.data)?);
-        let external = ExternalStore::new(&config.store, Arc::new(SystemEnvironment));
+        let clock = clock::open(folder.path());
+        let external = ExternalStore::new(&config.store, clock.clone());
         folder_check::check_store_setting(folder.path(), external.is_some())?;
         let (listeners, own) = bind_listeners(&config).await?;
         let web = WebListener::open(&config).await?;
@@ -169,7 +183,7 @@ impl Node {
             Some(store) => (None, Database::from_external(store)),
             None => {
                 let engine = open_engine(&folder, &record, &tls, &config).await?;
-                (Some(engine.clone()), Database::new(engine, Caches::default(), Arc::new(SystemEnvironment)))
+                (Some(engine.clone()), Database::new(engine, Caches::default(), clock.clone()))
             }
         };
         folder.write_identity_as(&IdentityRecord { identity, store: StoreState::Opened }, engine.is_none())?;
@@ -207,12 +221,12 @@ impl Node {
             },
             Arc::clone(&metrics),
         ));
-        let members = Members::new(database.clone(), identity.cluster_id);
+        let members = Members::new(database.with_reserve(), identity.cluster_id);
         let authority = Arc::new(keyring.current().clone());
         let credentials = Arc::new(NodeCredentials::new(
             folder.path().to_owned(),
             keyring,
-            database.clone(),
+            database.with_reserve(),
             Arc::clone(&table),
             engine.as_ref().map(Engine::link_acceptor),
             Arc::clone(&pg),
@@ -226,6 +240,8 @@ impl Node {
             members: members.clone(),
             engine: engine.clone(),
             database: database.clone(),
+            clock: Arc::clone(&clock),
+            dated: CancellationToken::new(),
             late: LateRoutes::default(),
             metrics: Arc::clone(&metrics),
             coordinators: Arc::default(),
@@ -265,7 +281,7 @@ impl Node {
         let backup_node = engine.clone().map(|engine| BackupNode {
             node: Arc::clone(&probe) as _,
             engine,
-            database: database.clone(),
+            database: database.with_reserve(),
             history: served,
             data_folder: folder.path().to_owned(),
         });
@@ -289,7 +305,14 @@ impl Node {
                 .following(credentials.subscribe(), table.subscribe_tls())
                 .with_audit_log(pg.audit_log().clone());
         let administration =
-            AdministrationService::new(Arc::clone(&probe) as _, database.clone(), pg.audit_log().clone());
+            AdministrationService::new(Arc::clone(&probe) as _, database.with_reserve(), pg.audit_log().clone());
+        let operations = OperationsService {
+            node: Arc::clone(&probe) as _,
+            database: database.with_reserve(),
+            clock: Arc::clone(&clock),
+            root_password: Arc::clone(&context.root_password),
+            audit: pg.audit_log().clone(),
+        };
         let statistics = StatisticsService::new(probe.clone(), Arc::clone(&table), pg.clone(), database.clone());
         let sources = DataSources {
             members: Arc::clone(&table),
@@ -299,6 +322,7 @@ impl Node {
             admin: admin.clone(),
             administration: administration.clone(),
             database: database.clone(),
+            clock,
             pg: pg.clone(),
             metrics,
         };
@@ -310,6 +334,7 @@ impl Node {
             .add_service(AuditService::server(probe.clone(), pg.audit_log().clone()))
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
             .add_service(statistics.server())
+            .add_service(operations.server())
             .add_service(rotation.server());
         let mut grpc = GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?
             .with_join_service(Arc::clone(&context.coordinators) as _);
@@ -331,6 +356,7 @@ impl Node {
             stopping: context.stopping.clone(),
             closing: closing.clone(),
             tasks: tasks.clone(),
+            backups: BackupTask::default(),
         };
         if let Some(web) = web {
             let shared_state = grpc.shared_state(context.late.clone());
@@ -348,9 +374,17 @@ impl Node {
         tasks.spawn(Arc::clone(&console).run_metrics_sampler(context.stopping.clone()));
         tasks.spawn(Arc::clone(&console).run_usage_counter(context.stopping.clone()));
         tasks.spawn(serve_http(probe, console.router(), http_tls, shares.http, listeners.http, closing));
-        tasks.spawn(async move { pg.serve(listeners.pg).await });
+        tasks.spawn(clock::run(Arc::clone(&context)));
+        // With other members there may be no majority, which clients must be told.
+        let dated = (context.table.all().len() == 1).then(|| context.dated.clone());
+        tasks.spawn(async move {
+            if let Some(dated) = dated {
+                let _ = tokio::time::timeout(DATING_TIMEOUT, dated.cancelled()).await;
+            }
+            pg.serve(listeners.pg).await
+        });
         if let Some(backup_node) = backup_node {
-            tasks.spawn(run_schedule(backup_node, context.stopping.clone()));
+            tasks.spawn(node.backups.run(backup_node, context.dated.clone()));
         }
         tasks.spawn(follow_rotations(credentials, context.stopping.clone()));
         match context.engine.clone() {
@@ -424,11 +458,13 @@ impl Node {
 
     /// Shuts the node down gracefully, always within ten seconds.
     pub async fn stop(self) {
-        let Node { engine, database, pg, coordinators, stopping, closing, tasks, .. } = self;
+        let Node { engine, database, pg, coordinators, stopping, closing, tasks, backups, .. } = self;
         let in_order = async {
             stopping.cancel();
             let leads = |group: &GroupStatus| group.role == rockpool_runtime::Role::Leader && group.voters.len() > 1;
             if let Some(engine) = engine.as_ref().filter(|engine| engine.status().groups.iter().any(leads)) {
+                // The other nodes may be stopping too.
+                backups.finish().await;
                 match tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, engine.transfer_leadership(None)).await {
                     Ok(Ok(())) => tracing::info!("leadership was handed over"),
                     Ok(Err(error)) => {
@@ -447,6 +483,7 @@ impl Node {
                 }
             };
             tokio::join!(pg.drained(SQL_DRAIN_TIMEOUT), drain_coordinators);
+            backups.finish().await;
             if let Some(engine) = engine {
                 engine.shutdown().await;
             }

@@ -10,6 +10,7 @@ use rockpool_cluster::cluster::{
 };
 use rockpool_cluster::identity::{DataFolder, Identity};
 use rockpool_cluster::listen::{Probe, ReadyState};
+use rockpool_database::clock::{Doubt, NodeClock};
 use rockpool_database::database::Database;
 use rockpool_database::metrics::{Metrics, ReplicaGauges};
 use rockpool_pgwire::pg::PgServer;
@@ -30,6 +31,7 @@ pub(super) struct NodeProbe {
     table: Arc<MemberTable>,
     engine: Option<Engine>,
     database: Database,
+    clock: Arc<NodeClock>,
     folder: Arc<DataFolder>,
     pg: Arc<PgServer>,
     metrics: Arc<Metrics>,
@@ -53,6 +55,7 @@ impl NodeProbe {
             table: Arc::clone(&context.table),
             engine: context.engine.clone(),
             database: context.database.clone(),
+            clock: Arc::clone(&context.clock),
             folder: Arc::clone(folder),
             pg,
             metrics: Arc::clone(&context.metrics),
@@ -106,6 +109,10 @@ impl Probe for NodeProbe {
                 NodeState::Failed(error) => error.to_string(),
                 NodeState::Ready => "the node is starting".to_owned(),
             });
+        }
+        let verdict = self.clock.verdict();
+        if let (Some(Doubt::Outvoted), Some(warning)) = (verdict.doubt, verdict.warning()) {
+            return ReadyState::NotReady(warning);
         }
         let check = async {
             if let Some(store) = self.database.external() {

@@ -79,7 +79,8 @@ impl Rockpool {
         hosts[node].start(command)?;
         retry_until_ok("a new node to be ready", hosts, || {
             let (status, why) = http_get(&self.0[node].http, "/ready")?;
-            ensure!(status == 200, why);
+            // Clock jumps are never healed.
+            ensure!(status == 200 || why.contains("the node's clock"), why);
             Ok(())
         })
     }

@@ -6,4 +6,5 @@ pub mod administration;
 pub mod console;
 pub mod doctor;
 pub mod feed;
+pub mod operations;
 pub mod rotation;

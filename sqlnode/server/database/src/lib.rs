@@ -5,6 +5,7 @@
 pub mod address;
 pub mod audit;
 pub mod cancel;
+pub mod clock;
 pub mod database;
 pub mod locks;
 pub mod logging;

@@ -18,6 +18,7 @@ use rockpool_backup::backup::{
     self, Archive, BackupKeys, BackupTarget, Destination, Inventory, Manifest, Source, Storage,
 };
 use rockpool_cluster::error::StartError;
+use rockpool_database::clock::Timeline;
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
@@ -150,9 +151,8 @@ async fn verify(matches: &ArgMatches) -> Result<ExitCode, StartError> {
         Source::Scheduled(clusters) => {
             let mut is_encrypted = false;
             for cluster in clusters {
-                let inventory = Inventory::read(&cluster).await?;
-                print_stdout(&describe_inventory(&cluster.path(), &inventory))?;
-                backup::verify_scheduled(&cluster, &inventory, &identities, &progress).await?;
+                let (inventory, timeline) = print_inventory(&cluster).await?;
+                backup::verify_scheduled(&cluster, &inventory, &timeline, &identities, &progress).await?;
                 is_encrypted |= inventory.fulls.iter().any(|full| full.manifest().is_some_and(|it| it.is_encrypted));
             }
             print_stdout(&format!("{} is whole\n{}", path.display(), note(is_encrypted)))?;
@@ -169,11 +169,18 @@ async fn list(matches: &ArgMatches) -> Result<(), StartError> {
         }
         Source::Scheduled(clusters) => {
             for cluster in clusters {
-                print_stdout(&describe_inventory(&cluster.path(), &Inventory::read(&cluster).await?))?;
+                print_inventory(&cluster).await?;
             }
             Ok(())
         }
     }
+}
+
+async fn print_inventory(cluster: &Storage) -> Result<(Inventory, Timeline), StartError> {
+    let inventory = Inventory::read(cluster).await?;
+    let timeline = inventory.read_timeline(cluster).await?.unwrap_or_default();
+    print_stdout(&describe_inventory(&cluster.path(), &inventory, &timeline))?;
+    Ok((inventory, timeline))
 }
 
 fn keygen(matches: &ArgMatches) -> Result<(), StartError> {

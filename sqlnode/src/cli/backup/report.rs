@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use rockpool_backup::backup::{FullState, Inventory, LocalBackup, Manifest, format_time, unix_us};
+use rockpool_database::clock::{TOLERANCE_MS, Timeline};
 use rockpool_database::database::{Environment, SystemEnvironment};
-use rockpool_runtime::Timestamp;
 
 /// The most damaged places that are listed. Lost tables are always listed in full.
 const DAMAGE_LINES_MAX: usize = 10;
@@ -14,24 +14,33 @@ pub(super) fn format_mebibytes(bytes: u64) -> String {
 }
 
 pub(super) fn format_age(since_us: i64) -> String {
-    let minutes = SystemEnvironment.now_us().saturating_sub(since_us).max(0) / 60_000_000;
+    let minutes = SystemEnvironment.now_us().saturating_sub(since_us) / 60_000_000;
+    if minutes < 0 {
+        return "in the future by this host's clock".to_owned();
+    }
     format!("{} h {} min ago", minutes / 60, minutes % 60)
 }
 
-/// Formats a store timestamp as a time and an age.
-pub(super) fn format_moment(timestamp: Timestamp) -> String {
-    format!("{}, {}", format_time(timestamp), format_age(unix_us(timestamp)))
+/// Formats milliseconds since 1970 as a time and an age.
+pub(super) fn format_moment(wall_ms: u64) -> String {
+    format!("{}, {}", format_time(wall_ms), format_age(unix_us(wall_ms)))
 }
 
 pub(super) fn describe_manifest(manifest: &Manifest) -> String {
     let summary = &manifest.summary;
+    // A full backup has no timeline that would give the time of a timestamp with a lead.
+    let taken_ms = summary.taken_at_us.unsigned_abs() / 1_000;
+    let last_commit = match summary.timestamp.wall_ms() {
+        ms if ms > taken_ms + TOLERANCE_MS => format!("{} or earlier", format_time(taken_ms)),
+        ms => format_time(ms),
+    };
     let mut text = format!(
         "  cluster      {}\n  timestamp    {}, taken {}\n  last commit  {}\n  data         {}, {} the cluster's keys{}\n  \
          fingerprint  {}\n",
         summary.cluster,
         summary.timestamp.0,
         format_age(summary.taken_at_us),
-        format_time(summary.timestamp),
+        last_commit,
         format_mebibytes(manifest.total_record_bytes()),
         if manifest.has_keys() { "with" } else { "without" },
         if manifest.is_encrypted { ", encrypted" } else { "" },
@@ -72,11 +81,15 @@ pub(super) fn describe_local_backup(backup: &LocalBackup, committed_only: bool) 
 }
 
 /// Describes the scheduled backups in a cluster's folder.
-pub(super) fn describe_inventory(folder: &Path, inventory: &Inventory) -> String {
+pub(super) fn describe_inventory(folder: &Path, inventory: &Inventory, timeline: &Timeline) -> String {
     let mut text = format!("{}\n", folder.display());
     let windows = inventory.windows();
     for window in &windows {
-        text += &format!("  restorable   from {} to {}\n", format_time(window.start), format_moment(window.end));
+        text += &format!(
+            "  restorable   from {} to {}\n",
+            format_time(timeline.time_of(window.start)),
+            format_moment(timeline.time_of(window.end))
+        );
     }
     if windows.is_empty() {
         text += "  restorable   nothing: there is no complete full backup\n";
@@ -92,7 +105,8 @@ pub(super) fn describe_inventory(folder: &Path, inventory: &Inventory) -> String
             FullState::Unfinished => "unfinished".to_owned(),
             FullState::Damaged(reason) => format!("damaged: {reason}"),
         };
-        text += &format!("  full         {}  {}  {state}\n", format_time(full.timestamp), full.name());
+        text +=
+            &format!("  full         {}  {}  {state}\n", format_time(timeline.time_of(full.timestamp)), full.name());
     }
     let sizes = || inventory.increments.iter().filter(|it| it.is_complete).map(|it| it.bytes);
     text + &format!("  incremental  {} backups, {}\n", sizes().count(), format_mebibytes(sizes().sum()))

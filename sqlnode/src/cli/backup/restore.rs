@@ -80,7 +80,7 @@ pub(in crate::cli) fn run(matches: &ArgMatches) -> Result<(), StartError> {
         source += &format!(
             "and from {} incremental backups, up to\n  time         {}\n  timestamp    {}\n  fingerprint  {}\n",
             point.increments.len(),
-            format_time(point.timestamp),
+            format_time(point.timeline.time_of(point.timestamp)),
             point.timestamp.0,
             restored.fingerprint
         );

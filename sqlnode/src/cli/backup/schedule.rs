@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgGroup, ArgMatches, Command};
 use futures::future::join_all;
-use rockpool_backup::backup::{Schedule, backups_client, format_time, usage_error};
+use rockpool_backup::backup::{BackupStatus, Schedule, backups_client, check_shared, format_time, usage_error};
 use rockpool_cluster::cluster::NodeClient;
 use rockpool_cluster::error::StartError;
 use rockpool_proto::cluster::v1 as wire;
@@ -48,7 +48,9 @@ pub(super) fn commands(data: &Arg) -> [Command; 2] {
         .arg(data.clone());
     let status = Command::new("status")
         .about("Show the backup schedule, and how recent the last backup is")
-        .after_help("Exits with 4 if the last attempt failed.")
+        .after_help(
+            "Exits with 4 if the last attempt failed, backups are overdue, or the latest are not at the destination.",
+        )
         .arg(data.clone())
         .arg(switch("json", "Print JSON instead of text"));
     [schedule, status]
@@ -124,12 +126,14 @@ pub(super) fn set(matches: &ArgMatches) -> Result<(), StartError> {
 async fn check_destination(nodes: &KnownNodes, destination: &str) -> Result<String, StartError> {
     let checks = nodes.clients()?.into_iter().map(|(id, node)| async move {
         let request = wire::CheckDestinationRequest { destination: destination.to_owned() };
-        (id, backups_client(&node).check_destination(request).await.map_err(|status| call_error(&node, &status)))
+        let checked =
+            backups_client(&node).check_destination(request).await.map_err(|status| call_error(&node, &status));
+        (id, checked.map(|_| node))
     });
-    let mut untested = String::new();
+    let (mut untested, mut tested) = (String::new(), Vec::new());
     for (id, checked) in join_all(checks).await {
         match checked {
-            Ok(_) => {}
+            Ok(node) => tested.push((id, node)),
             Err(StartError::Refused(why)) => {
                 return Err(StartError::Refused(format!(
                     "{id} can't write backups, so the schedule is unchanged: {why}"
@@ -138,7 +142,7 @@ async fn check_destination(nodes: &KnownNodes, destination: &str) -> Result<Stri
             Err(error) => untested += &format!("The access of {id} to the destination is not tested: {error}\n"),
         }
     }
-    Ok(untested)
+    check_shared(&tested, destination).await.map(|()| untested)
 }
 
 fn describe_schedule(schedule: &wire::BackupSchedule) -> String {
@@ -160,26 +164,26 @@ fn describe_schedule(schedule: &wire::BackupSchedule) -> String {
 
 pub(super) fn status(matches: &ArgMatches) -> Result<(), StartError> {
     let nodes = KnownNodes::read(&data_folder(matches))?;
-    let reply = block_on(nodes.call_any_node(|node| async move {
-        let reply = backups_client(&node).get_schedule(wire::GetScheduleRequest {}).await;
-        reply.map(tonic::Response::into_inner).map_err(|status| call_error(&node, &status))
+    let status = block_on(nodes.call_any_node(|node| async move {
+        BackupStatus::fetch(&node).await.map_err(|status| call_error(&node, &status))
     }))?;
-    print_stdout(&if matches.get_flag("json") { status_json(&reply) } else { status_text(&reply) })?;
+    print_stdout(&if matches.get_flag("json") { status_json(&status) } else { status_text(&status) })?;
+    let reply = status.reply;
     if reply.errors.is_empty() {
         return Ok(());
     }
     Err(StartError::Unreachable(format!("scheduled backups fail on n{}: {}", reply.node, reply.errors.join("; "))))
 }
 
-fn status_text(reply: &wire::GetScheduleReply) -> String {
+fn status_text(BackupStatus { reply, restorable_ms }: &BackupStatus) -> String {
     let Some(schedule) = &reply.schedule else {
         return "No backups are scheduled. See `rockpool-node backup schedule --help`.\n".to_owned();
     };
     let progress = match reply.restorable_until {
         0 => "  restorable   nothing yet: no full backup has finished\n".to_owned(),
-        until => format!(
+        _ => format!(
             "  restorable   up to {}\n  last full    {}\n  written by   n{}\n",
-            format_moment(Timestamp(until)),
+            format_moment(*restorable_ms),
             format_age(reply.last_full_at_us),
             reply.node
         ),
@@ -187,7 +191,7 @@ fn status_text(reply: &wire::GetScheduleReply) -> String {
     format!("Backups are scheduled\n{}{progress}", describe_schedule(schedule))
 }
 
-fn status_json(reply: &wire::GetScheduleReply) -> String {
+fn status_json(BackupStatus { reply, restorable_ms }: &BackupStatus) -> String {
     let schedule = reply.schedule.as_ref().map(|schedule| {
         json!({
             "destination": schedule.destination,
@@ -201,7 +205,7 @@ fn status_json(reply: &wire::GetScheduleReply) -> String {
     let until = Some(Timestamp(reply.restorable_until)).filter(|until| *until > Timestamp::ZERO);
     let status = json!({
         "schedule": schedule,
-        "restorable_until": until.map(format_time),
+        "restorable_until": until.map(|_| format_time(*restorable_ms)),
         // A string, because it exceeds the integers that JSON readers keep exact.
         "restorable_timestamp": until.map(|until| until.0.to_string()),
         "last_full_at_us": until.map(|_| reply.last_full_at_us),

@@ -390,3 +390,32 @@ async fn a_restored_pool_does_not_wait_for_a_suspended_account() {
     pool.commit(&ann, Action::set_mailbox(false)).await;
     assert_eq!(count_rows(&node, "SELECT 1 FROM meta.recovering_pools").await, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_expires_on_any_path_while_the_clock_is_in_doubt() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    let (ann, mut bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let pool = store_push_and_retract(&cluster, &node, &ann, &bob).await;
+    let make_guest = "INSERT INTO meta.guests SELECT account_id, now() + interval '1 day' FROM meta.accounts \
+                      WHERE login_name = 'bob'";
+    node.database.transaction(|tx| tx.execute_script(make_guest)).await.unwrap();
+    let expire = async |is_doubted| {
+        cluster.clock.is_doubted.store(is_doubted, std::sync::atomic::Ordering::SeqCst);
+        sweep(&node.database).await.unwrap();
+        rockpool_metadata::meta::guests::remove_expired(&node.database).await.unwrap();
+        [
+            count_rows(&node, "SELECT 1 FROM meta.sessions").await,
+            count_rows(&node, "SELECT 1 FROM meta.members").await,
+            pool.bodies().await.len(),
+        ]
+    };
+    cluster.clock.shift_by_us(400 * 86_400_000_000);
+    assert_eq!(expire(true).await, [2, 2, 2]);
+
+    let refresh = wire::RefreshRequest { refresh_token: bob.tokens.refresh_token.clone() };
+    bob.tokens = node.auth().refresh(refresh).await.unwrap().into_inner();
+    assert_eq!(pool.exchange(&bob, Vec::new()).await.unwrap().entries.len(), 2);
+    let undatable = pool.exchange(&bob, vec![pool.next_entry(EntryKind::Text, BODY)]).await;
+    assert_eq!(undatable.unwrap_err().code(), Code::Unavailable);
+    assert_eq!(expire(false).await, [1, 1, 0]);
+}

@@ -47,6 +47,8 @@ pub(super) const PUSH_ORIGIN: &str = "https://push.invalid";
 #[derive(Debug, Default)]
 pub(super) struct ShiftedClock {
     shift_us: AtomicI64,
+    /// While set, the unshifted time is the trusted one.
+    pub(super) is_doubted: std::sync::atomic::AtomicBool,
 }
 
 impl ShiftedClock {
@@ -57,6 +59,10 @@ impl ShiftedClock {
 }
 
 impl Environment for ShiftedClock {
+    fn fallback_us(&self) -> Option<i64> {
+        self.is_doubted.load(Ordering::SeqCst).then(|| SystemEnvironment.now_us())
+    }
+
     fn now_us(&self) -> i64 {
         SystemEnvironment.now_us().saturating_add(self.shift_us.load(Ordering::SeqCst))
     }

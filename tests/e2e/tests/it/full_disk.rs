@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use rockpool_e2e::node::http_get;
-use rockpool_e2e::{Node, SmallDisk, sql, wait_until};
+use rockpool_e2e::{Cluster, Node, SmallDisk, sql, wait_until};
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -40,6 +40,28 @@ impl Subject {
 
     fn execute(&self, statements: &str) -> Result<()> {
         self.runtime.block_on(async { Ok(sql::connect(&self.node).await?.batch_execute(statements).await?) })
+    }
+
+    /// Runs a command on the node's folder, and returns its output if it succeeds.
+    fn command(&self, line: &str) -> Result<String> {
+        let mut command = std::process::Command::new(rockpool_e2e::process::binary("rockpool-node")?);
+        let output = command.args(line.split(' ')).env("ROCKPOOL_DATA", &self.node.data).output()?;
+        ensure!(output.status.success(), "{line}: {output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Takes nearly all the space besides the reserve, as another program would.
+    fn add_ballast(&self) -> Result<()> {
+        let mut file = std::fs::File::create(self.disk.path.join("ballast"))?;
+        wait_until("a full disk", EXPECTED, || {
+            let free_bytes = rustix::fs::statvfs(&self.disk.path).ok()?.f_bavail as usize * 4096;
+            if self.metric("rockpool_disk_full")? == 1 {
+                return Some(());
+            }
+            let reserve_bytes = self.node.data.join("store/reserve").metadata().ok()?.len() as usize;
+            file.write_all(&vec![1; (free_bytes + reserve_bytes).saturating_sub(2 << 20).min(free_bytes)]).ok()?;
+            None
+        })
     }
 
     fn metric(&self, name: &str) -> Option<u64> {
@@ -130,4 +152,60 @@ fn node_starts_and_serves_reads_on_a_disk_that_another_program_filled() -> Resul
     subject.node.wait_ready()?;
     subject.wait_until_full(false)?;
     subject.execute("INSERT INTO heap VALUES (2, 'two'); SELECT 1 / count(*) FROM heap WHERE id = 1")
+}
+
+#[test]
+fn a_full_node_is_administered_and_backs_up_a_table_until_it_is_dropped() -> Result<()> {
+    let root = tempfile::tempdir()?;
+    let Some(subject) = Subject::start(root.path())? else { return Ok(()) };
+    let (to, copy) = (root.path().join("to"), root.path().join("copy"));
+    subject.execute(
+        "CREATE ROLE app LOGIN; INSERT INTO meta.accounts (account_id, login_name, login_key, display_name, created_at)
+         VALUES (gen_random_uuid(), 'bob', 'bob', 'Bob', now())",
+    )?;
+    subject.execute("BEGIN; INSERT INTO heap VALUES (1, 'one'); PREPARE TRANSACTION 'one'")?;
+    subject.command(&format!("backup schedule --to {} --unencrypted --every 1h", to.display()))?;
+    wait_until("a backup", EXPECTED, || subject.command("backup status").ok().filter(|it| it.contains("up to")))?;
+    subject.add_ballast()?;
+
+    subject.command("accounts suspend bob")?;
+    subject.execute("ALTER ROLE app NOLOGIN")?;
+    assert!(subject.execute("BEGIN; ALTER ROLE app LOGIN; INSERT INTO heap VALUES (2, 'two'); COMMIT").is_err());
+    assert!(subject.execute("BEGIN; INSERT INTO heap VALUES (2, 'two'); PREPARE TRANSACTION 'two'").is_err());
+
+    // While the destination fails, early collection goes as far as the last backup, and no further.
+
+    let broken = root.path().join("broken");
+    let swap =
+        || rustix::fs::renameat_with(rustix::fs::CWD, &broken, rustix::fs::CWD, &to, rustix::fs::RenameFlags::EXCHANGE);
+    std::fs::write(&broken, "")?;
+    swap()?;
+    subject.execute("COMMIT PREPARED 'one'")?;
+    let feed = subject.command("changes --until-now")?;
+    let checkpoint: serde_json::Value = serde_json::from_str(feed.lines().last().context("a checkpoint")?)?;
+    let before_drop = checkpoint["cursor"].as_str().context("a cursor")?;
+    subject.execute("DROP TABLE heap")?;
+    let is_collected = || subject.command(&format!("changes --until-now --after {before_drop}")).err();
+    assert!(rockpool_e2e::process::within(Duration::from_secs(8), is_collected).is_none());
+    swap()?;
+    wait_until("the collection", EXPECTED, is_collected)?;
+
+    subject.command(&format!("restore --from {} --at {before_drop} --data {}", to.display(), copy.display()))?;
+    let mut restored = Node::new(&copy)?;
+    restored.start(None)?;
+    restored.wait_ready()?;
+    sql::run_transaction(&restored, "SELECT 1 / count(*) FROM heap")
+}
+
+#[test]
+fn a_full_leader_hands_over() -> Result<()> {
+    let root = tempfile::tempdir()?;
+    let Some(subject) = Subject::start(root.path())? else { return Ok(()) };
+    let mut other = Node::new(&root.path().join("other"))?;
+    other.start(Some((&subject.node.grpc, &subject.node.token()?)))?;
+    other.wait_ready()?;
+    let others = Cluster { nodes: vec![other] };
+    others.wait_voters(2)?;
+    subject.add_ballast()?;
+    sql::run_transaction(&others.nodes[others.leader()?], "INSERT INTO notes DEFAULT VALUES")
 }

@@ -4,7 +4,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use rockpool_e2e::node::http_get;
 use rockpool_e2e::process::{binary, free_port};
+use rockpool_e2e::sql::run_transaction;
 use rockpool_e2e::{Cluster, Device, Node, Process, preload, wait_until};
 use serde_json::Value;
 
@@ -119,5 +121,76 @@ fn nodes_and_devices_connect_although_every_lookup_takes_five_seconds() -> Resul
     assert!(std::fs::read_to_string(&nodes[1].log)?.contains("the DNS lookup of node.test"));
     let (_, findings) = run_doctor(&nodes[0], &slow_dns)?;
     assert!(findings.contains("warning dns node.test resolves in") && findings.contains("2 of 2 answer"), "{findings}");
+    Ok(())
+}
+
+#[test]
+fn root_is_recovered_from_every_lockout_and_all_nodes_learn_its_password() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(folder.path(), 2)?;
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    let administer = |node| run_transaction(node, "CREATE ROLE spare SUPERUSER; DROP ROLE spare");
+    run_transaction(first, "CREATE ROLE deputy SUPERUSER LOGIN PASSWORD 'forgotten'; CREATE TABLE kept (id int)")?;
+    let key = format!("{}=", "A".repeat(43));
+    for lockout in [
+        "NOLOGIN",
+        "NOSUPERUSER CONNECTION LIMIT 0",
+        "PASSWORD NULL",
+        &format!("PASSWORD 'SCRAM-SHA-256$4096:c2FsdA==${key}:{key}'"),
+        "SET default_transaction_read_only = on",
+    ] {
+        // The statement may end its own session.
+        let altered = run_transaction(first, &format!("ALTER ROLE root {lockout}"));
+        assert!(administer(first).is_err(), "{lockout}: {altered:?}");
+        let output = first.run(&["recover-root"])?;
+        assert!(output.status.success(), "{lockout}: {output:?}");
+        administer(first).context(lockout.to_owned())?;
+    }
+    let password = std::fs::read(first.pgpass())?;
+    wait_until("the password", Duration::from_secs(30), || {
+        std::fs::read(second.pgpass()).ok().filter(|it| *it == password)
+    })?;
+    run_transaction(second, "TABLE kept; SELECT 1 / count(*) FROM system.audit_log WHERE action = 'root.recover'")
+}
+
+#[test]
+fn a_prepared_transaction_shows_in_doctor_and_metrics() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(folder.path(), 1)?;
+    let node = &cluster.nodes[0];
+    run_transaction(node, "CREATE TABLE notes (id int)")?;
+    run_transaction(node, "BEGIN; INSERT INTO notes VALUES (1); PREPARE TRANSACTION 'one'")?;
+    assert!(run_doctor(node, &Vec::new())?.1.contains("transactions a prepared transaction has waited"));
+    wait_until("the metric", Duration::from_secs(15), || {
+        http_get(&node.http, "/metrics").ok()?.1.contains("\nrockpool_sql_prepared_transactions 1").then_some(())
+    })
+}
+
+#[test]
+fn nodectl_passes_on_every_command_but_start() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    // The script runs among mocks, so it changes nothing on this host.
+    let script = include_str!("../../../../scripts/packaging/files/rockpool-nodectl");
+    for (name, body) in [
+        ("nodectl", script),
+        ("rockpool-node", "echo \"$@\""),
+        ("setpriv", "echo \"$@\""),
+        ("id", "echo 0"),
+        ("getent", ""),
+        ("install", ""),
+    ] {
+        std::fs::write(folder.path().join(name), format!("#!/bin/sh\n{body}\n"))?;
+        std::fs::set_permissions(folder.path().join(name), std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+    }
+    let help = String::from_utf8(Command::new(binary("rockpool-node")?).arg("-h").output()?.stdout)?;
+    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let names: Vec<_> = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()).collect();
+    assert!(names.contains(&"mark-restored"), "{help}");
+    for name in names.into_iter().filter(|name| !["", "help"].contains(name)) {
+        let mut command = Command::new("/bin/sh");
+        command.arg(folder.path().join("nodectl")).args([name, "--flag"]);
+        let output = command.env("PATH", format!("{}:/usr/bin:/bin", folder.path().display())).output()?;
+        assert_eq!(output.stdout.ends_with(format!("{name} --flag\n").as_bytes()), name != "start", "{output:?}");
+    }
     Ok(())
 }

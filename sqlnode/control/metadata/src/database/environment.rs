@@ -13,6 +13,12 @@ pub trait Environment: Send + Sync {
 
     /// Fills `bytes` with cryptographically secure random bytes.
     fn fill_random(&self, bytes: &mut [u8]);
+
+    /// Returns `None` while the clock is trusted. While it is in doubt, returns the time that can be trusted instead.
+    #[doc(hidden)]
+    fn fallback_us(&self) -> Option<i64> {
+        None
+    }
 }
 
 impl dyn Environment + '_ {

@@ -2,18 +2,41 @@
 
 use rockpool_types::Value;
 
-use super::{DbError, Row};
+use super::{DbError, Environment, Row};
 
 /// One attempt at a transaction. Its writes take effect only if the work returns `Ok` and the commit succeeds.
 pub struct Tx<'a> {
     executor: &'a mut dyn Executor,
     now_us: i64,
+    fallback_us: Option<i64>,
 }
 
 impl<'a> Tx<'a> {
     /// Wraps a backend's open transaction, which began at `now_us` by the node's clock.
     pub fn new(executor: &'a mut dyn Executor, now_us: i64) -> Self {
-        Self { executor, now_us }
+        Self { executor, now_us, fallback_us: None }
+    }
+
+    /// Takes over the environment's doubt in its clock.
+    #[doc(hidden)]
+    pub fn judged_by(self, environment: &dyn Environment) -> Self {
+        Self { fallback_us: environment.fallback_us(), ..self }
+    }
+
+    /// Returns false while the node doubts its clock. Background work then deletes nothing by age.
+    pub(crate) fn trusts_clock(&self) -> bool {
+        self.fallback_us.is_none()
+    }
+
+    /// Returns the current time, or its fallback while the clock is in doubt.
+    pub(crate) fn trusted_us(&self) -> i64 {
+        self.fallback_us.unwrap_or(self.now_us)
+    }
+
+    /// Returns a time that has certainly come. Whatever ends for good by age must go by this.
+    #[doc(hidden)]
+    pub fn expiry_us(&self) -> i64 {
+        self.trusted_us().min(self.now_us)
     }
 
     /// Returns the attempt's start time in microseconds since 1970, which everything in the attempt uses as the current

@@ -75,6 +75,9 @@ pub async fn remove_expired(database: &dyn Backend) -> Result<(), DbError> {
 }
 
 fn remove_one_expired(tx: &mut Tx<'_>) -> Result<bool, DbError> {
+    if !tx.trusts_clock() {
+        return Ok(false);
+    }
     let sql = "SELECT account_id FROM meta.guests WHERE expires_at <= $1 LIMIT 1";
     let Some(row) = tx.query_opt(sql, &[time(tx.now_us())])? else { return Ok(false) };
     let guest = AccountId(row.uuid(0)?);

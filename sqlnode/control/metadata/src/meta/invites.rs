@@ -68,16 +68,17 @@ fn count_usable_and_prune(tx: &mut Tx<'_>, pool: PoolId, now_us: i64) -> Result<
         "SELECT invite_id, uses_left, expires_at FROM meta.invites WHERE pool_id = $1 ORDER BY expires_at DESC",
         &[uuid(pool.as_bytes())],
     )?;
+    let expiry_us = tx.expiry_us();
     let (mut open, mut spent) = (0, Vec::new());
     for row in &rows {
         let expires_us = row.time_us(2)?;
         if row.count(1)? > 0 && expires_us > now_us {
             open += 1;
-        } else {
+        } else if row.count(1)? == 0 || expires_us <= expiry_us {
             spent.push((row.uuid(0)?, expires_us));
         }
     }
-    let old = |expires_us: i64| expires_us < now_us.saturating_sub(EXPIRED_INVITE_RETENTION_US);
+    let old = |expires_us: i64| expires_us < expiry_us.saturating_sub(EXPIRED_INVITE_RETENTION_US);
     let cleared = spent.iter().enumerate().rev();
     let cleared = cleared.filter(|(newer, (_, expires_us))| *newer >= SPENT_RETAINED_MAX || old(*expires_us));
     for (_, (id, _)) in cleared.take(PURGED_PER_CREATE_MAX) {

@@ -53,7 +53,7 @@ pub(crate) fn open_mailbox(
     network: Option<Network>,
 ) -> Result<Link, DbError> {
     let now = [time(tx.now_us())];
-    for row in tx.query("SELECT slot FROM meta.links WHERE expires_at <= $1 LIMIT 16", &now)? {
+    for row in tx.query("SELECT slot FROM meta.links WHERE expires_at <= $1 LIMIT 16", &[time(tx.expiry_us())])? {
         delete_mailbox(tx, &row.array(0)?)?;
     }
     let network = Value::text(network.map(|network| network.to_string()).unwrap_or_default());

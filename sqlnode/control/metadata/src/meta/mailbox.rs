@@ -1,6 +1,7 @@
 //! The tables of pools' mailboxes. The rules and the format of their records are in [`rockpool_trust::mailbox`].
 
 use prost::Message as _;
+use rockpool_proto::limits::MAILBOX_LIFE_MS;
 use rockpool_proto::peer::v1::{EntryHeader, EntryKind};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_trust::Ledger;
@@ -114,12 +115,26 @@ pub(crate) fn with_mailbox<'tx, T>(
     ledger: &Ledger,
     operation: impl FnOnce(PoolMailbox<'_, MailboxRows<'_, 'tx>>) -> Result<T, MailboxError<DbError>>,
 ) -> Result<T, DbError> {
-    let sql = "SELECT keep_seconds FROM meta.pools WHERE pool_id = $1 AND keep_seconds IS NOT NULL";
-    let keep_seconds = tx.query_opt(sql, &[uuid(&pool.0)])?.map(|row| row.count(0)).transpose()?;
-    let keep_ms = keep_seconds.map(|seconds| seconds.saturating_mul(1_000));
-    let now_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
+    let keep_ms = retention_ms(tx, pool)?;
+    let now_ms = u64::try_from(tx.trusted_us() / 1_000).unwrap_or_default();
     let mut rows = MailboxRows { tx, pool };
     PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms).and_then(operation).map_err(to_db_error)
+}
+
+fn retention_ms(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<u64>, DbError> {
+    let sql = "SELECT keep_seconds FROM meta.pools WHERE pool_id = $1 AND keep_seconds IS NOT NULL";
+    tx.query_opt(sql, &[uuid(&pool.0)])?.map(|row| Ok(row.count(0)?.saturating_mul(1_000))).transpose()
+}
+
+/// A mailbox dates entries by the trusted time. This refuses those that would lose over half their life if the doubted
+/// clock proved right. Their devices keep them.
+pub(crate) fn must_be_able_to_date(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
+    let doubted_ms = tx.now_us().abs_diff(tx.expiry_us()) / 1_000;
+    if doubted_ms > 0 && doubted_ms > retention_ms(tx, pool)?.unwrap_or(u64::MAX).min(MAILBOX_LIFE_MS) / 2 {
+        let text = "The mailbox takes no messages until this node's clock is confirmed. Tell the cluster's operator.";
+        return Err(Refusal::new(RefusalKind::Unavailable, text).into());
+    }
+    Ok(())
 }
 
 fn to_db_error(error: MailboxError<DbError>) -> DbError {
@@ -172,6 +187,9 @@ pub(super) async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
         });
         let Some(pool) = next.await?.map(PoolId) else { return outcome };
         let pruned = database.transaction(|tx| {
+            if !tx.trusts_clock() {
+                return Ok(());
+            }
             let ledger = ledgers.of(tx, pool)?;
             prune(tx, pool, &ledger)
         });

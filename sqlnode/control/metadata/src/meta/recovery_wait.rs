@@ -32,7 +32,7 @@ pub(crate) fn record_report(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> 
 pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<Option<RecoveryWait>, DbError> {
     let sql = "SELECT waits_until FROM meta.recovering_pools WHERE pool_id = $1";
     let Some(row) = tx.query_opt(sql, &[uuid(&pool.0)])? else { return Ok(None) };
-    let left_us = row.time_us_opt(0)?.map(|until_us| until_us.saturating_sub(tx.now_us()).max(0).unsigned_abs());
+    let left_us = row.time_us_opt(0)?.map(|until_us| until_us.saturating_sub(tx.expiry_us()).max(0).unsigned_abs());
     let seconds_left = left_us.map_or(RECOVERY_WAIT_SECONDS, |left_us| left_us.div_ceil(1_000_000));
 
     let rows = tx.query("SELECT device_id FROM meta.returned_devices WHERE pool_id = $1", &[uuid(&pool.0)])?;

@@ -62,7 +62,7 @@ fn reports_against(tx: &mut Tx<'_>, pool: PoolId, accused: DeviceId) -> Result<V
 
 /// Computes a device's strikes towards suspension from the open abuse reports against it.
 pub fn strikes(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<Strikes, DbError> {
-    Ok(Strikes::of(&reports_against(tx, pool, device)?, micros_to_ms(tx.now_us())))
+    Ok(Strikes::of(&reports_against(tx, pool, device)?, micros_to_ms(tx.expiry_us())))
 }
 
 /// Stores a member's verified report unless it duplicates an open one, and suspends the reported device on the third

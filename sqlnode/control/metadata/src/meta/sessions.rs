@@ -53,7 +53,10 @@ impl Tokens {
             access: environment.random(),
             refresh: environment.random(),
             access_expires_us: now_us.saturating_add(ACCESS_TOKEN_TTL_US),
-            refresh_expires_us: now_us.saturating_add(REFRESH_TOKEN_TTL_US),
+            // A clock that is behind must not end the session when it is corrected.
+            refresh_expires_us: now_us
+                .max(environment.fallback_us().unwrap_or(now_us))
+                .saturating_add(REFRESH_TOKEN_TTL_US),
         }
     }
 }
@@ -110,7 +113,7 @@ fn prune_ended_sessions(tx: &mut Tx<'_>, device: DeviceId) -> Result<(), DbError
          ORDER BY created_at DESC",
         &[uuid(device.as_bytes())],
     )?;
-    let long_ago_us = tx.now_us().saturating_sub(REFRESH_TOKEN_TTL_US);
+    let long_ago_us = tx.expiry_us().saturating_sub(REFRESH_TOKEN_TTL_US);
     let mut budget = DELETED_PER_LOGIN_MAX;
     for (newer, row) in ended.iter().enumerate().rev() {
         if budget == 0 || (newer < ENDED_SESSIONS_MAX && row.time_us(1)? >= long_ago_us) {
@@ -217,7 +220,8 @@ pub fn refresh(tx: &mut Tx<'_>, refresh: &[u8], next: &Tokens) -> Result<Refresh
     if row.time_us_opt(4)?.is_some() {
         return Err(unauthenticated_error(session_ended_message(row.text(5).unwrap_or_default())));
     }
-    if row.time_us(3)? <= now_us {
+    // A device forgets a token that is refused.
+    if row.time_us(3)? <= tx.expiry_us() {
         return Err(unauthenticated_error("The refresh token has expired. Log in again."));
     }
     accounts::must_not_have_expired(tx, AccountId(row.uuid(6)?))?;
@@ -243,7 +247,7 @@ pub fn refresh(tx: &mut Tx<'_>, refresh: &[u8], next: &Tokens) -> Result<Refresh
     // Delete spent refresh tokens that have expired. A replay of one can simply be treated as unknown.
     tx.execute(
         "DELETE FROM meta.spent_refresh_tokens WHERE session_id = $1 AND spent_at < $2",
-        &[session, time(now_us.saturating_sub(REFRESH_TOKEN_TTL_US))],
+        &[session, time(tx.expiry_us().saturating_sub(REFRESH_TOKEN_TTL_US))],
     )?;
     tx.execute("UPDATE meta.devices SET last_seen_at = $2 WHERE device_id = $1", &[device, time(now_us)])?;
     Ok(RefreshOutcome::Continued)

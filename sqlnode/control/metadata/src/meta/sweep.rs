@@ -94,6 +94,9 @@ pub async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
 
 async fn delete_expired_batch(database: &dyn Backend, expiring: &ExpiryRule) -> Result<usize, DbError> {
     let swept = database.transaction(|tx| {
+        if !tx.trusts_clock() {
+            return Ok(0);
+        }
         let before = time(tx.now_us().saturating_sub(expiring.age_us));
         let rows = tx.query(expiring.find, &[before])?;
         for row in &rows {

@@ -140,7 +140,7 @@ pub(super) fn refund_attempt(tx: &mut Tx<'_>, subjects: &[ThrottleSubject]) -> R
 
 /// Deletes a few stale counter rows, so that made-up names do not fill the table.
 fn delete_stale_counters(tx: &mut Tx<'_>) -> Result<(), DbError> {
-    let before = time(tx.now_us().saturating_sub(SWEEP_AFTER_US));
+    let before = time(tx.expiry_us().saturating_sub(SWEEP_AFTER_US));
     let stale = tx.query(
         "SELECT subject FROM meta.login_attempts WHERE last_failure_at < $1 ORDER BY last_failure_at LIMIT $2",
         &[before, Value::Int8(SWEEP_ROWS_MAX)],

@@ -27,6 +27,9 @@ impl Mailbox for Services {
             pools::must_belong(tx, pool, caller.account)?;
             restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
             let ledger = self.load_ledger(tx, pool)?;
+            if !is_poll {
+                mailbox::must_be_able_to_date(tx, pool)?;
+            }
             let account_room = if is_poll { 0 } else { mailbox_usage::account_room(tx, caller.account)? };
             mailbox::with_mailbox(tx, pool, &ledger, |mailbox| {
                 mailbox.with_room(account_room, cluster_room).exchange(caller.device, &request)

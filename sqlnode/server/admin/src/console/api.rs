@@ -164,7 +164,7 @@ async fn get_overview(State(console): Shared, Extension(operator): Extension<Ope
     let cluster = operator.superuser.then(|| {
         let members: Vec<_> = snapshot.status.nodes.iter().map(member_json).collect();
         let backup_schedule = match &snapshot.backup_schedule {
-            Ok(state) => state.as_ref().map(ScheduleState::to_console_json),
+            Ok(state) => state.as_ref().map(|state| state.to_console_json(console.node.now_us())),
             Err(error) => Some(ScheduleState::unreadable_console_json(error)),
         };
         let id = snapshot.status.cluster_id.to_string();

@@ -7,11 +7,11 @@ use rockpool_database::database::DbError;
 use rockpool_database::metrics::GaugeSample;
 use rockpool_pgwire::pg::SESSION_STATES;
 use rockpool_proto::cluster::v1::ResourceUsageReply;
-use rockpool_runtime::Timestamp;
 
 use super::DataSources;
 use super::snapshot::ClusterSnapshot;
 use super::usage::{USAGE_METRIC_QUERIES, UsageCounts};
+use crate::operations::prepared_times_us;
 
 pub(super) fn collect_gauges(
     snapshot: &ClusterSnapshot,
@@ -32,9 +32,11 @@ pub(super) fn collect_gauges(
         .chain(member_gauges(snapshot))
         .chain(resource_gauges(snapshot))
         .chain(session_gauges(node))
+        .chain(clock_gauges(node))
+        .chain(prepared_gauges(node))
         .chain(lock_gauges(snapshot, node.now_us()));
     // A stateless node knows nothing of its database's backups, and must not report that there are none.
-    let backups = node.database.external().is_none().then(|| backup_gauges(snapshot));
+    let backups = node.database.external().is_none().then(|| backup_gauges(snapshot, node.now_us()));
     all.chain(backups.into_iter().flatten()).chain(counts).collect()
 }
 
@@ -124,12 +126,44 @@ fn lock_gauges(snapshot: &ClusterSnapshot, now_us: i64) -> [GaugeSample; 3] {
     ]
 }
 
-fn backup_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 7] {
+fn clock_gauges(node: &DataSources) -> [GaugeSample; 2] {
+    let verdict = node.clock.verdict();
+    [
+        GaugeSample::unlabelled(
+            "clock_doubted",
+            "1 while this node doubts its clock, and deletes nothing by age",
+            Some(verdict.doubt.is_some().into()),
+        ),
+        GaugeSample::unlabelled(
+            "clock_ahead_seconds",
+            "How far the host's clock is ahead of the trusted time",
+            Some((verdict.ahead_ms / 1_000) as f64),
+        ),
+    ]
+}
+
+fn prepared_gauges(node: &DataSources) -> [GaugeSample; 2] {
+    let times = prepared_times_us(&node.database).ok();
+    [
+        GaugeSample::unlabelled(
+            "sql_prepared_transactions",
+            "Transactions that wait for COMMIT PREPARED",
+            times.as_ref().map(|times| times.len() as f64),
+        ),
+        GaugeSample::unlabelled(
+            "sql_oldest_prepared_transaction_seconds",
+            "Age of the oldest prepared transaction",
+            times.map(|times| seconds_since_earliest(times.into_iter(), node.now_us())),
+        ),
+    ]
+}
+
+fn backup_gauges(snapshot: &ClusterSnapshot, now_us: i64) -> [GaugeSample; 7] {
     let whole = snapshot.reports().flat_map(|report| &report.backups).filter(|backup| backup.fingerprint.is_some());
     let last = whole.max_by_key(|backup| backup.taken_at_us);
     let scheduled = snapshot.backup_schedule.as_ref().ok().and_then(Option::as_ref);
     let is_unreadable = matches!(snapshot.backup_schedule, Err(DbError::Fatal(_)));
-    let restorable_us = scheduled.map_or(0, |it| unix_us(Timestamp(it.status.restorable_until)));
+    let restorable_us = scheduled.map_or(0, |it| unix_us(it.restorable_ms()));
     [
         GaugeSample::unlabelled(
             "backup_schedule_interval_seconds",
@@ -148,8 +182,8 @@ fn backup_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 7] {
         ),
         GaugeSample::unlabelled(
             "backup_schedule_failing",
-            "1 if the last attempt of a scheduled backup job failed",
-            Some((is_unreadable || scheduled.is_some_and(|it| !it.status.errors.is_empty())).into()),
+            "1 if the last attempt of a scheduled backup job failed, or backups are overdue",
+            Some((is_unreadable || scheduled.is_some_and(|it| !it.problems(now_us).is_empty())).into()),
         ),
         GaugeSample::unlabelled(
             "backup_last_timestamp_seconds",

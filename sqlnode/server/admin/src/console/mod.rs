@@ -38,6 +38,7 @@ use metric_values::MetricValues;
 use parking_lot::Mutex;
 use rockpool_cluster::cluster::{AdminService, MemberTable};
 use rockpool_cluster::listen::Probe;
+use rockpool_database::clock::NodeClock;
 use rockpool_database::database::Database;
 use rockpool_database::database::statement_stats::StatementRow;
 use rockpool_database::metrics::Metrics;
@@ -61,6 +62,7 @@ pub struct DataSources {
     pub admin: AdminService,
     pub administration: AdministrationService,
     pub database: Database,
+    pub clock: Arc<NodeClock>,
     pub pg: Arc<PgServer>,
     pub metrics: Arc<Metrics>,
     pub members: Arc<MemberTable>,

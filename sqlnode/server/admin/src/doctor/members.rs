@@ -3,11 +3,13 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::join_all;
+use rockpool_backup::backup::BackupStatus;
 use rockpool_cluster::cluster::{Addresses, NodeClient, NodeReport};
 use rockpool_cluster::identity::NodeTls;
 use rockpool_database::address::host_of;
 
 use super::finding::{Finding, Level};
+use super::safeguards::{check_health, judge_backups};
 
 const DNS_SLOW: Duration = Duration::from_secs(1);
 /// Clocks are read to the second, so smaller offsets can't be told from none.
@@ -25,7 +27,13 @@ pub async fn check_members(members: &[Addresses], tls: &NodeTls, are_stateless: 
         let non_voting: Vec<_> = reports.iter().flat_map(NodeReport::permanent_learners).collect();
         let votes = |member: &Addresses| !non_voting.contains(&member.node_id);
         let answering = reports.iter().filter(|report| votes(&report.addresses)).count();
-        findings.push(judge_majority(answering, members.iter().filter(|member| votes(member)).count()));
+        let majority = judge_majority(answering, members.iter().filter(|member| votes(member)).count());
+        if majority.level != Level::Problem
+            && let Some(Ok(client)) = reports.first().map(|report| NodeClient::new(&report.addresses.grpc, tls))
+        {
+            findings.push(judge_backups(BackupStatus::fetch(&client).await));
+        }
+        findings.push(majority);
     }
     findings
 }
@@ -36,21 +44,22 @@ async fn check_member(member: &Addresses, tls: &NodeTls) -> (Vec<Finding>, Optio
     let mut findings = Vec::from_iter(check_name(address).await);
     let asked = SystemTime::now();
     let answer = match NodeClient::new(address, tls) {
-        Ok(client) => client.report_with_time().await,
+        Ok(client) => client.report_with_time().await.map(|(report, time)| (report, time, client)),
         Err(error) => Err(error.to_string()),
     };
     match &answer {
-        Ok((report, time)) => {
+        Ok((report, time, client)) => {
             findings.push(judge_store(member, report));
             findings
                 .extend(time.map(|time| judge_clock(&node.to_string(), clock_offset(asked, time, SystemTime::now()))));
+            findings.extend(check_health(node, client.clone()).await);
         }
         Err(why) => {
             let advice = "Start that node, and open its gRPC port to the other nodes and to itself";
             findings.push(Finding::new("members", Level::Problem, format!("{node} at {address}: {why}"), advice));
         }
     }
-    (findings, answer.ok().map(|(report, _)| report))
+    (findings, answer.ok().map(|(report, ..)| report))
 }
 
 fn judge_store(member: &Addresses, report: &NodeReport) -> Finding {

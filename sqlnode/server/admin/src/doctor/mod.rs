@@ -6,6 +6,7 @@ mod finding;
 mod host;
 mod ice;
 mod members;
+mod safeguards;
 mod stun_client;
 
 pub use certificates::check_certificates;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   name     AFTER-UNTIL-ROUND-PART, with -last on the last part
-//!   file     checksum (32) | format (1) | 1 if encrypted (1) | body
+//!   file     checksum (32) | format (1) | 1 if encrypted (1) | in format 2: length (4), timeline as JSON | body
 //!   body     cluster version (8) | highest node (8) | changes, in key order and for one key from the newest
 //!   change   timestamp (8) | key length (4) | key | value length (4), or 0xFFFFFFFF for a deletion | value
 //! ```
@@ -12,8 +12,9 @@
 use bytes::{Buf, BufMut};
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::ClusterId;
+use rockpool_database::clock::Timeline;
 use rockpool_proto::{ClusterVersion, NodeId};
-use rockpool_runtime::{Change, Timestamp, VersionRange};
+use rockpool_runtime::{Change, Timestamp, VERSION_8, VersionRange};
 use tokio::task::block_in_place;
 
 use super::encryption::{Identities, Recipients};
@@ -23,6 +24,8 @@ use super::{DATA_FILE_BYTES, records};
 
 pub(super) const LOG_FOLDER: &str = "log";
 const FORMAT_VERSION: u8 = 1;
+/// The format from cluster version 8.
+const FORMAT_WITH_TIMELINE: u8 = 2;
 const DELETION_LENGTH: [u8; 4] = [0xff; 4];
 
 /// Identifies an incremental backup, which has every change with `after < timestamp <= until`.
@@ -90,6 +93,7 @@ pub(super) struct IncrementWriter<'a> {
     pub(super) recipients: &'a Recipients,
     pub(super) cluster: ClusterId,
     pub(super) facts: ClusterFacts,
+    pub(super) timeline: Timeline,
     pub(super) id: IncrementId,
     pub(super) parts_written: u64,
     /// Changes not yet written to a file.
@@ -124,8 +128,14 @@ impl IncrementWriter<'_> {
         let facts = [self.facts.version.0, self.facts.highest_node.0].map(u64::to_be_bytes);
         let body = [facts.as_flattened(), &std::mem::take(&mut self.pending)].concat();
         let body = block_in_place(|| self.recipients.encrypt(body))?;
-        let mut file =
-            [&[0; blake3::OUT_LEN][..], &[FORMAT_VERSION, self.recipients.encrypts().into()], &body].concat();
+        let mut file = vec![0; blake3::OUT_LEN];
+        if self.facts.version < VERSION_8 {
+            file.extend([FORMAT_VERSION, self.recipients.encrypts().into()]);
+        } else {
+            file.extend([FORMAT_WITH_TIMELINE, self.recipients.encrypts().into()]);
+            records::append_field(&mut file, serde_json::json!(self.timeline).to_string().as_bytes());
+        }
+        file.extend(body);
         let (sum, content) = file.split_at_mut(blake3::OUT_LEN);
         sum.copy_from_slice(checksum(self.cluster, &name, content).as_bytes());
         self.log.create_atomically(&name, file).await?;
@@ -138,6 +148,7 @@ impl IncrementWriter<'_> {
 pub(super) struct IncrementFile {
     path: std::path::PathBuf,
     pub(super) is_encrypted: bool,
+    pub(super) timeline: Option<Timeline>,
     pub(super) body: Vec<u8>,
 }
 
@@ -147,7 +158,13 @@ impl IncrementFile {
         let checked = file.split_first_chunk().filter(|(sum, content)| checksum(cluster, name, content) == **sum);
         match checked.ok_or_else(|| backup_error(&path, BAD_CHECKSUM_MESSAGE))? {
             (_, [FORMAT_VERSION, encrypted @ (0 | 1), body @ ..]) => {
-                Ok(IncrementFile { is_encrypted: *encrypted == 1, body: body.to_vec(), path })
+                Ok(IncrementFile { is_encrypted: *encrypted == 1, timeline: None, body: body.to_vec(), path })
+            }
+            (_, [FORMAT_WITH_TIMELINE, encrypted @ (0 | 1), rest @ ..]) => {
+                let mut body = rest;
+                let timeline = records::take_field(&mut body).and_then(|json| serde_json::from_slice(json).ok());
+                let timeline = Some(timeline.ok_or_else(|| backup_error(&path, MALFORMED_FILE_MESSAGE))?);
+                Ok(IncrementFile { is_encrypted: *encrypted == 1, timeline, body: body.to_vec(), path })
             }
             _ => Err(backup_error(&path, TOO_NEW_MESSAGE)),
         }
@@ -198,6 +215,7 @@ mod tests {
             recipients,
             cluster: CLUSTER,
             facts,
+            timeline: Timeline::default(),
             id: ID,
             parts_written: 0,
             pending,

@@ -10,10 +10,11 @@
 use std::collections::BTreeMap;
 
 use rockpool_cluster::error::StartError;
+use rockpool_database::clock::Timeline;
 use rockpool_runtime::Timestamp;
 
 use super::archive::{MANIFEST_FILE, is_backup_file, read_manifest};
-use super::incremental::{IncrementId, LOG_FOLDER};
+use super::incremental::{IncrementFile, IncrementId, LOG_FOLDER};
 use super::manifest::Manifest;
 use super::storage::{Listing, Storage, TEMPORARY_SUFFIX};
 
@@ -95,6 +96,21 @@ impl Inventory {
             fulls.push(FullBackup { timestamp, round, state, files });
         }
         Ok(Inventory { fulls, increments: group_increments(storage.child(LOG_FOLDER).list().await?) })
+    }
+
+    /// Reads the timeline of the newest intact incremental backup. There is none below cluster version 8.
+    pub async fn read_timeline(&self, storage: &Storage) -> Result<Option<Timeline>, StartError> {
+        let Some(manifest) = self.fulls.iter().find_map(FullBackup::manifest) else { return Ok(None) };
+        let mut increments: Vec<_> = self.increments.iter().filter(|increment| increment.is_complete).collect();
+        increments.sort_by_key(|increment| increment.id.round);
+        for name in increments.iter().rev().filter_map(|increment| increment.files.last()) {
+            match IncrementFile::read(&storage.child(LOG_FOLDER), manifest.summary.cluster, name).await {
+                // No restore gets past a damaged file, so its times are not needed.
+                Err(StartError::Damaged { .. }) => {}
+                read => return Ok(read?.timeline),
+            }
+        }
+        Ok(None)
     }
 
     pub(super) fn complete_fulls(&self) -> impl DoubleEndedIterator<Item = &FullBackup> {

@@ -53,14 +53,14 @@ pub async fn take_local_backup(
             progress("written", writer.append_records(&batch).await?);
         }
         let (report, damaged_ranges, mut losses) = batches.finish().await?;
-        let commits_lost = |why| format!("any commits after {}: {why}", format_time(report.last_commit));
+        let commits_lost = |why| format!("any commits after {}: {why}", format_time(report.last_commit.wall_ms()));
         losses.extend(report.lost_commits.as_ref().map(commits_lost));
         let summary = Summary {
             cluster: identity.map_or(ClusterId([0; 16]), |identity| identity.cluster_id),
             cluster_version: report.version,
             highest_node: report.highest_node.max(highest_known),
             timestamp: report.last_commit,
-            taken_at_us: unix_us(report.last_commit),
+            taken_at_us: unix_us(report.last_commit.wall_ms()),
             fingerprint: writer.fingerprint(),
         };
         Ok(LocalBackup { manifest: writer.finish(summary, losses).await?, report, damaged_ranges })

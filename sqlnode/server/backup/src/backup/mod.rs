@@ -10,6 +10,7 @@
 //!   schedule      backups that the leader takes           history         the backups that a node has made
 //!   restore       creates a new data folder               restore_point   finds the files for a point in time
 //!   load          commits them to the new store           reset           clears what a new cluster must not inherit
+//!   status        asks a node about the schedule          marker          tests that nodes share a destination
 //!   external      a stateless node's answer: the database's own tools take the backups
 //! ```
 //!
@@ -28,12 +29,14 @@ mod load;
 mod local;
 mod losses;
 mod manifest;
+mod marker;
 mod records;
 mod reset;
 mod restore;
 mod restore_point;
 mod schedule;
 mod service;
+mod status;
 mod storage;
 mod take;
 mod time;
@@ -47,11 +50,13 @@ pub use inventory::{FullState, Inventory};
 pub use keys::BackupKeys;
 pub use local::{LocalBackup, take_local_backup};
 pub use manifest::Manifest;
+pub use marker::{check_shared, run_marker_step};
 pub use reset::reset_external_tables;
 pub use restore::restore;
 pub use restore_point::{RestorePoint, Source, verify_scheduled};
 pub use schedule::{BackupNode, Schedule, ScheduleState, request_full_backup, restart_backup_history, run_schedule};
 pub use service::BackupService;
+pub use status::BackupStatus;
 pub use storage::{Destination, Storage};
 pub use take::{backups_client, take_backup};
 pub use time::{RestoreTime, format_time, unix_us};

@@ -4,7 +4,7 @@
 use rockpool_cluster::cluster::{Addresses, prepare_database, write_ca_state};
 use rockpool_cluster::compat;
 use rockpool_cluster::identity::{Identity, Keyring, generate_password};
-use rockpool_database::database::{Database, DbError, Environment, count, time};
+use rockpool_database::database::{Database, DbError, Environment, count, delete_timeline, time};
 use rockpool_database::roles::{self, Verifier};
 use rockpool_metadata::meta::restore;
 use rockpool_metadata::meta::schema::migrate;
@@ -71,6 +71,7 @@ pub(super) async fn reset_tables(
             write_ca_state(tx, keyring.was_rotated().then(|| keyring.state()).as_ref())?;
             // A rehearsal must not write to the live cluster's destination.
             schedule::delete_rows(tx)?;
+            delete_timeline(tx)?;
             tx.execute_script(
                 "DELETE FROM system.cluster WHERE name IN ('id', 'next_node');
                  DELETE FROM system.join_tokens;

@@ -3,6 +3,8 @@
 use futures::{Stream, StreamExt, stream};
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::ClusterId;
+use rockpool_database::clock::{TOLERANCE_MS, Timeline};
+use rockpool_database::database::{Environment, SystemEnvironment};
 use rockpool_runtime::Timestamp;
 
 use super::Progress;
@@ -12,7 +14,7 @@ use super::error::backup_error;
 use super::incremental::{ClusterFacts, IncrementFile, LOG_FOLDER};
 use super::inventory::{FullBackup, FullState, Increment, Inventory, Window};
 use super::storage::Storage;
-use super::time::{RestoreTime, format_time};
+use super::time::{RestoreTime, format_time, unix_us};
 
 /// How many files of incremental backups are fetched at once. Most are small, so latency dominates.
 const CONCURRENT_READS: usize = 8;
@@ -47,6 +49,7 @@ pub struct RestorePoint<'a> {
     pub base: Archive<'a>,
     /// The last timestamp whose changes are restored.
     pub timestamp: Timestamp,
+    pub timeline: Timeline,
     pub increments: Vec<Increment>,
     /// The errors of newer full backups, which were passed over.
     pub skipped: Vec<StartError>,
@@ -67,7 +70,8 @@ impl<'a> RestorePoint<'a> {
             Source::Single(storage) => {
                 let point = RestorePoint::of_base(&storage, storage.clone(), identities, progress).await?;
                 let windows = [Window { start: point.timestamp, end: point.timestamp }];
-                choose_timestamp(&windows, at).map_err(|reason| backup_error(&storage.path(), reason))?;
+                choose_timestamp(&windows, &point.timeline, at)
+                    .map_err(|reason| backup_error(&storage.path(), reason))?;
                 Ok(point)
             }
             Source::Scheduled(clusters) => match &clusters[..] {
@@ -94,7 +98,16 @@ impl<'a> RestorePoint<'a> {
         let summary = base.manifest.summary;
         let facts = ClusterFacts { version: summary.cluster_version, highest_node: summary.highest_node };
         let (increments, skipped, log) = (Vec::new(), Vec::new(), cluster.child(LOG_FOLDER));
-        Ok(RestorePoint { base, timestamp: summary.timestamp, increments, skipped, facts, log, identities })
+        Ok(RestorePoint {
+            base,
+            timestamp: summary.timestamp,
+            timeline: Timeline::default(),
+            increments,
+            skipped,
+            facts,
+            log,
+            identities,
+        })
     }
 
     async fn find_scheduled(
@@ -104,10 +117,16 @@ impl<'a> RestorePoint<'a> {
         progress: Progress<'_>,
     ) -> Result<RestorePoint<'a>, StartError> {
         let inventory = Inventory::read(cluster).await?;
-        let timestamp =
-            choose_timestamp(&inventory.windows(), at).map_err(|reason| backup_error(&cluster.path(), reason))?;
+        let timeline = match (inventory.read_timeline(cluster).await?, at) {
+            (None, Some(RestoreTime::WallMs(ms))) if has_future_timestamps(&inventory) => {
+                return Err(backup_error(&cluster.path(), unknown_time_message(&Timeline::default(), ms)));
+            }
+            (timeline, _) => timeline.unwrap_or_default(),
+        };
+        let timestamp = choose_timestamp(&inventory.windows(), &timeline, at)
+            .map_err(|reason| backup_error(&cluster.path(), reason))?;
         if at.is_none() && inventory.has_lost_latest() {
-            return Err(lost_latest_error(cluster, timestamp));
+            return Err(lost_latest_error(cluster, &timeline, timestamp));
         }
         let mut skipped = Vec::new();
         for full in inventory.complete_fulls().rev().filter(|full| full.timestamp <= timestamp) {
@@ -118,7 +137,7 @@ impl<'a> RestorePoint<'a> {
             match RestorePoint::of_base(cluster, cluster.child(&full.name()), identities, progress).await {
                 Ok(base) => {
                     let increments = chain.into_iter().cloned().collect();
-                    let mut point = RestorePoint { timestamp, increments, skipped, ..base };
+                    let mut point = RestorePoint { timestamp, timeline, increments, skipped, ..base };
                     point.verify_increments(progress).await?;
                     return Ok(point);
                 }
@@ -137,7 +156,7 @@ impl<'a> RestorePoint<'a> {
             let (size, later) = verified.map_err(|error| match error {
                 StartError::Damaged { path, reason } => {
                     let before = increment.id.after.max(self.base.manifest.summary.timestamp);
-                    backup_error(&path, format!("{reason}. {}", advise_earlier_point(before)))
+                    backup_error(&path, format!("{reason}. {}", advise_earlier_point(&self.timeline, before)))
                 }
                 other => other,
             })?;
@@ -168,6 +187,7 @@ pub(super) fn read_increment_files<'a>(
 pub async fn verify_scheduled(
     cluster: &Storage,
     inventory: &Inventory,
+    timeline: &Timeline,
     identities: &Identities,
     progress: Progress<'_>,
 ) -> Result<(), StartError> {
@@ -197,37 +217,60 @@ pub async fn verify_scheduled(
         bytes += file.body.len() as u64;
         progress("of changes verified", bytes);
     }
-    if inventory.has_lost_latest() { Err(lost_latest_error(cluster, latest.end)) } else { Ok(()) }
+    if inventory.has_lost_latest() { Err(lost_latest_error(cluster, timeline, latest.end)) } else { Ok(()) }
 }
 
 const NO_FULL_BACKUP_MESSAGE: &str = "it holds no complete full backup, so nothing can be restored";
 
-fn advise_earlier_point(timestamp: Timestamp) -> String {
-    format!("To restore the state of {}, add --at {}", format_time(timestamp), timestamp.0)
+fn advise_earlier_point(timeline: &Timeline, timestamp: Timestamp) -> String {
+    format!("To restore the state of {}, add --at {}", format_time(timeline.time_of(timestamp)), timestamp.0)
 }
 
-fn lost_latest_error(cluster: &Storage, reached: Timestamp) -> StartError {
-    let advice = advise_earlier_point(reached);
+fn lost_latest_error(cluster: &Storage, timeline: &Timeline, reached: Timestamp) -> StartError {
+    let advice = advise_earlier_point(timeline, reached);
     backup_error(&cluster.path(), format!("a file is missing, so the newest backups can't be used. {advice}"))
 }
 
 /// Returns the timestamp to restore, or the reason that no window has it.
-fn choose_timestamp(windows: &[Window], at: Option<RestoreTime>) -> Result<Timestamp, String> {
+fn choose_timestamp(windows: &[Window], timeline: &Timeline, at: Option<RestoreTime>) -> Result<Timestamp, String> {
     let latest = windows.last().ok_or(NO_FULL_BACKUP_MESSAGE)?;
-    let Some(at) = at else { return Ok(latest.end) };
-    let wanted = at.last_timestamp();
+    let (wanted, wanted_ms) = match at {
+        None => return Ok(latest.end),
+        Some(RestoreTime::Exact(timestamp)) => (timestamp, timeline.time_of(timestamp)),
+        Some(RestoreTime::WallMs(ms)) => (timeline.resolve(ms).ok_or_else(|| unknown_time_message(timeline, ms))?, ms),
+    };
     // The end of a window is listed in milliseconds, so that millisecond selects it.
+    let is_time = matches!(at, Some(RestoreTime::WallMs(_)));
     let covers = |window: &&Window| {
-        window.start <= wanted && (wanted <= window.end || at == RestoreTime::WallMs(window.end.wall_ms()))
+        window.start <= wanted && (wanted <= window.end || (is_time && wanted.wall_ms() == window.end.wall_ms()))
     };
     windows.iter().rfind(covers).map(|window| wanted.min(window.end)).ok_or_else(|| {
-        let spans = windows.iter().map(|it| format!("from {} to {}", format_time(it.start), format_time(it.end)));
+        let time = |timestamp| format_time(timeline.time_of(timestamp));
+        let spans = windows.iter().map(|it| format!("from {} to {}", time(it.start), time(it.end)));
         format!(
             "no backup covers {}. A restore is possible {}. Without --at, it goes to the latest of these",
-            format_time(wanted),
+            format_time(wanted_ms),
             spans.collect::<Vec<_>>().join(", and ")
         )
     })
+}
+
+fn unknown_time_message(timeline: &Timeline, wall_ms: u64) -> String {
+    let candidates: Vec<_> = timeline.candidates(wall_ms).iter().map(|timestamp| timestamp.0.to_string()).collect();
+    format!(
+        "the commits of {} are not known, because the cluster's clock was wrong or in doubt. Give --at another time, \
+         or a timestamp: the nearest by that clock is {}",
+        format_time(wall_ms),
+        candidates.join(" or ")
+    )
+}
+
+/// Returns true if timestamps were visibly ahead of the time. Without a timeline, nothing says since when.
+fn has_future_timestamps(inventory: &Inventory) -> bool {
+    let is_ahead = |timestamp: Timestamp, of_us: i64| unix_us(timestamp.wall_ms().saturating_sub(TOLERANCE_MS)) > of_us;
+    let mut summaries = inventory.fulls.iter().filter_map(FullBackup::manifest).map(|manifest| manifest.summary);
+    summaries.any(|it| is_ahead(it.timestamp, it.taken_at_us))
+        || inventory.windows().iter().any(|window| is_ahead(window.end, SystemEnvironment.now_us()))
 }
 
 #[cfg(test)]
@@ -238,6 +281,7 @@ mod tests {
     fn only_a_time_inside_a_window_is_restored() {
         let at = |ms| Timestamp::from_wall_ms(ms).next();
         let windows = [Window { start: at(10), end: at(20) }, Window { start: at(30), end: at(30) }];
+        let choose_timestamp = |windows: &[Window], at| choose_timestamp(windows, &Timeline::default(), at);
         let choose = |ms| choose_timestamp(&windows, Some(RestoreTime::WallMs(ms))).ok().map(Timestamp::wall_ms);
         assert_eq!([9, 10, 20, 21, 29, 30, 31].map(choose), [None, Some(10), Some(20), None, None, Some(30), None]);
         assert_eq!(choose_timestamp(&windows, Some(RestoreTime::WallMs(20))), Ok(at(20)));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rockpool_cluster::cluster::{AuditedCall, ServedBackup, require_member};
+use rockpool_cluster::error::StartError;
 use rockpool_database::audit::AuditLog;
 use rockpool_database::database::{DbError, Environment, SystemEnvironment};
 use rockpool_database::log_target;
@@ -18,7 +19,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::schedule::{BackupNode, Schedule, ScheduleState, read_state, set_schedule};
+use super::inventory::Inventory;
+use super::schedule::{BackupNode, Schedule, read_state, set_schedule};
+use super::status::RESTORABLE_MS_HEADER;
 use super::storage::Storage;
 use super::{CONCURRENT_BACKUPS_MAX, IDLE_TIMEOUT, records};
 
@@ -60,6 +63,13 @@ impl BackupService {
         Ok(Response::new(wire::SetScheduleReply {}))
     }
 
+    /// Returns the latest timestamp that the files restore, as this node sees them, or 0.
+    async fn measure_destination(&self, schedule: &Schedule) -> Result<u64, StartError> {
+        let storage = Storage::open(&Schedule::parse_destination(&schedule.destination)?)?;
+        let inventory = Inventory::read(&storage.child(&self.local.node.identity().cluster_id.to_string())).await?;
+        Ok(inventory.windows().last().map_or(0, |window| window.end.0))
+    }
+
     async fn start_stream(
         &self,
         by: rockpool_proto::NodeId,
@@ -76,7 +86,7 @@ impl BackupService {
             cluster_version: facts.version.0,
             highest_node: facts.highest_node.max(by).0,
             timestamp: transaction.read_timestamp().0,
-            taken_at_us: SystemEnvironment.now_us(),
+            taken_at_us: self.local.database.environment().now_us(),
             ..Default::default()
         };
         tracing::info!(target: log_target!(), %by, timestamp = summary.timestamp, "a backup is being taken");
@@ -158,22 +168,31 @@ impl Backups for BackupService {
         request: Request<wire::GetScheduleRequest>,
     ) -> Result<Response<wire::GetScheduleReply>, Status> {
         require_member(&*self.local.node, &request)?;
-        let to_wire = |ScheduleState { schedule, status }| wire::GetScheduleReply {
-            schedule: Some(schedule.to_wire()),
-            restorable_until: status.restorable_until,
-            last_full_at_us: status.last_full_at_us,
-            node: status.node,
-            errors: status.error_lines(),
+        let Some(mut state) = self.local.database.transaction(read_state).await.map_err(operator_status)? else {
+            return Ok(Response::new(wire::GetScheduleReply::default()));
         };
-        Ok(Response::new(
-            self.local
-                .database
-                .transaction(read_state)
-                .await
-                .map_err(operator_status)?
-                .map(to_wire)
-                .unwrap_or_default(),
-        ))
+        let mut errors = state.problems(self.local.database.environment().now_us());
+        let node = self.local.node.identity().node_id;
+        match tokio::time::timeout(CHECK_TIMEOUT, self.measure_destination(&state.schedule)).await {
+            Ok(Ok(reached)) if reached >= state.status.restorable_until => {}
+            Ok(Ok(reached)) => {
+                errors.push(format!(
+                    "{node} does not find the latest backups: files are lost, or the folder is not shared"
+                ));
+                state.status.restorable_until = reached;
+            }
+            Ok(Err(error)) => errors.push(format!("{node} can't list the backups: {error}")),
+            Err(_) => errors.push(format!("{node} can't list the backups in time")),
+        }
+        let mut reply = Response::new(wire::GetScheduleReply {
+            schedule: Some(state.schedule.to_wire()),
+            restorable_until: state.status.restorable_until,
+            last_full_at_us: state.status.last_full_at_us,
+            node: state.status.node,
+            errors,
+        });
+        reply.metadata_mut().insert(RESTORABLE_MS_HEADER, state.restorable_ms().into());
+        Ok(reply)
     }
 }
 

@@ -12,19 +12,9 @@ const TIMESTAMP_DIGITS_MIN: usize = 17;
 /// The point to which a restore goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RestoreTime {
-    /// The end of a millisecond since 1970, by the leader's clock.
+    /// The end of a millisecond since 1970, by the cluster's clock.
     WallMs(u64),
     Exact(Timestamp),
-}
-
-impl RestoreTime {
-    /// Returns the last store timestamp that the restore includes.
-    pub(super) fn last_timestamp(self) -> Timestamp {
-        match self {
-            RestoreTime::WallMs(ms) => Timestamp(Timestamp::from_wall_ms(ms + 1).0 - 1),
-            RestoreTime::Exact(timestamp) => timestamp,
-        }
-    }
 }
 
 impl FromStr for RestoreTime {
@@ -56,14 +46,14 @@ impl FromStr for RestoreTime {
     }
 }
 
-/// Returns the wall clock part of a store timestamp, in microseconds since 1970.
-pub fn unix_us(timestamp: Timestamp) -> i64 {
-    i64::try_from(timestamp.wall_ms() * 1_000).unwrap_or(i64::MAX)
+/// Converts milliseconds since 1970 to microseconds.
+pub fn unix_us(wall_ms: u64) -> i64 {
+    i64::try_from(wall_ms.saturating_mul(1_000)).unwrap_or(i64::MAX)
 }
 
-/// Formats the wall clock part of a store timestamp in RFC 3339, as `--at` accepts it.
-pub fn format_time(timestamp: Timestamp) -> String {
-    let text = encode_text(&time(unix_us(timestamp)), &Type::Timestamptz(None), &TextContext::utc());
+/// Formats milliseconds since 1970 in RFC 3339, as `--at` accepts it.
+pub fn format_time(wall_ms: u64) -> String {
+    let text = encode_text(&time(unix_us(wall_ms)), &Type::Timestamptz(None), &TextContext::utc());
     text.replacen(' ', "T", 1).replace("+00", "Z")
 }
 
@@ -74,7 +64,7 @@ mod tests {
     #[test]
     fn times_round_trip_and_ambiguous_ones_are_refused() {
         let ms = 1_772_375_400_250;
-        assert_eq!(format_time(Timestamp::from_wall_ms(ms)), "2026-03-01T14:30:00.25Z");
+        assert_eq!(format_time(ms), "2026-03-01T14:30:00.25Z");
         for text in ["2026-03-01T14:30:00.25Z", " 2026-03-01 16:30:00.250999+02 ", "2026-03-01 14:30:00.25 UTC"] {
             assert_eq!(text.parse(), Ok(RestoreTime::WallMs(ms)), "{text}");
         }

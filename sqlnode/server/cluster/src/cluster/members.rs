@@ -164,7 +164,7 @@ impl Members {
             .database
             .transaction(|tx| {
                 let now = tx.now_us();
-                tx.execute("DELETE FROM system.join_tokens WHERE expires_at <= $1", &[time(now)])?;
+                tx.execute("DELETE FROM system.join_tokens WHERE expires_at <= $1", &[time(tx.expiry_us())])?;
                 let open = tx.query_one("SELECT count(*) FROM system.join_tokens", &[])?.count(0)?;
                 if open >= JOIN_TOKENS_MAX {
                     let text = format!("{JOIN_TOKENS_MAX} tokens are open; wait until some are used or expire");

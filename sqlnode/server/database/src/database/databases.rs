@@ -20,7 +20,7 @@ impl Database {
     pub fn open(&self, id: DatabaseId) -> Database {
         let create = || DatabaseState::new(id, self.caches().for_other_database());
         let state = Arc::clone(self.shared.states.lock().entry(id).or_insert_with(create));
-        Database { shared: Arc::clone(&self.shared), state }
+        Database { shared: Arc::clone(&self.shared), state, uses_reserve: self.uses_reserve }
     }
 
     /// Keeps a maintenance task running for each database that has ever had a schema change.

@@ -10,7 +10,7 @@ use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 use rockpool_sqlstore::{CommitStep, EngineStore, store_error};
 use rockpool_types::{DatabaseId, LockReason, RowLockStatus, RowLockStrength, Scratch, ValueScan};
 
-use super::DbError;
+use super::{Database, DbError};
 
 /// A read snapshot of the store plus buffered writes, for SQL to run in. Dropping it rolls it back.
 pub struct Transaction {
@@ -77,7 +77,8 @@ impl Transaction {
         }
     }
 
-    pub(super) async fn commit(mut self, engine: &Engine) -> Result<Option<Timestamp>, DbError> {
+    pub(super) async fn commit(mut self, database: &Database) -> Result<Option<Timestamp>, DbError> {
+        let engine = database.engine()?;
         match self.store.start_commit() {
             CommitStep::Nothing => Ok(None),
             CommitStep::ReleaseLocks => Box::pin(self.request_locks_from_leader(engine)).await.map(|_| None),
@@ -86,7 +87,10 @@ impl Transaction {
                     return Err(conflict.into());
                 }
                 let releases_locks = self.store.holds_locks();
-                let committed = engine.commit(self.store.into_transaction()).await.map_err(database_error)?;
+                let committed = engine
+                    .commit_classified(self.store.into_transaction(), &|writes| database.classify(writes))
+                    .await
+                    .map_err(database_error)?;
                 self.owner.filter(|_| releases_locks).into_iter().for_each(LockOwner::committed);
                 Ok(committed)
             }

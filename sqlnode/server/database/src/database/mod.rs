@@ -23,6 +23,7 @@ mod executor;
 mod external;
 mod history;
 mod local_snapshot;
+mod reserve;
 mod schema_jobs;
 mod sequences;
 mod sqlstate;
@@ -30,8 +31,8 @@ pub mod statement_stats;
 mod temporary_schemas;
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -51,6 +52,7 @@ pub(crate) use executor::EngineExecutor;
 use executor::PlanCache;
 pub use external::{ConnectError, ExternalStore, StorePassword};
 pub use external::{Durability, StoreConfig, StoreUrl};
+pub use history::{delete_timeline, read_timeline, write_timeline};
 pub use sqlstate::sql_error;
 
 /// How long a transaction is retried before a conflict or unavailability is reported.
@@ -64,6 +66,8 @@ pub struct Database {
     shared: Arc<Shared>,
     /// The SQL database in which transactions run: the main one, unless this handle comes from [`Database::open`].
     state: Arc<DatabaseState>,
+    /// See [`Database::with_reserve`].
+    uses_reserve: bool,
 }
 
 // The compiler would derive both, but again for each future that holds a `Database`, and through every type of the
@@ -71,7 +75,8 @@ pub struct Database {
 // SAFETY: The constant compiles only if every field is `Send` and `Sync`.
 unsafe impl Send for Database {}
 unsafe impl Sync for Database {}
-const _: fn(Database) -> Box<dyn Send + Sync> = |Database { shared, state }| Box::new((shared, state));
+const _: fn(Database) -> Box<dyn Send + Sync> =
+    |Database { shared, state, uses_reserve }| Box::new((shared, state, uses_reserve));
 
 enum Storage {
     Embedded(Engine),
@@ -84,6 +89,8 @@ struct Shared {
     states: Mutex<BTreeMap<DatabaseId, Arc<DatabaseState>>>,
     /// The timestamp of the latest commit made through this node.
     last_commit: AtomicU64,
+    /// The prefix of the keys of `system.roles`, once a full disk has made it matter.
+    roles_prefix: OnceLock<Vec<u8>>,
 }
 
 /// What the node caches for one SQL database.
@@ -121,7 +128,9 @@ impl Database {
     fn over(storage: Storage, caches: Caches, environment: Arc<dyn Environment>) -> Self {
         let state = DatabaseState::new(DatabaseId::MAIN, caches);
         let states = Mutex::new(BTreeMap::from([(state.id, Arc::clone(&state))]));
-        Self { shared: Arc::new(Shared { storage, environment, states, last_commit: AtomicU64::new(0) }), state }
+        let shared =
+            Shared { storage, environment, states, last_commit: AtomicU64::new(0), roles_prefix: OnceLock::new() };
+        Self { shared: Arc::new(shared), state, uses_reserve: false }
     }
 
     /// Creates what the store needs to record commits, unless that exists. The embedded engine needs nothing.
@@ -212,7 +221,7 @@ impl Database {
     /// [`DbError::Overloaded`] guarantee that nothing was written.
     pub async fn commit(&self, mut transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
         let write_counts = transaction.store_mut().take_write_counts();
-        let committed = transaction.commit(self.engine()?).await?;
+        let committed = transaction.commit(self).await?;
         if let Some(timestamp) = committed {
             self.shared.last_commit.fetch_max(timestamp.0, Ordering::SeqCst);
             write_counts.report(self.caches());
@@ -230,7 +239,7 @@ impl Database {
         if let Some(store) = self.external() {
             return store.backend().transaction(work).await;
         }
-        self.engine_transaction(|executor| work(&mut executor.tx())).await
+        self.engine_transaction(|executor| work(&mut executor.tx().judged_by(&**self.environment()))).await
     }
 
     /// Like [`Database::transaction`], for work that needs more of the engine than SQL.
@@ -264,7 +273,7 @@ impl Database {
         view: &mut Transaction,
         work: impl FnOnce(&mut Tx<'_>) -> Result<T, DbError>,
     ) -> Result<T, DbError> {
-        work(&mut self.executor(view).tx())
+        work(&mut self.executor(view).tx().judged_by(&**self.environment()))
     }
 
     /// Returns an executor for an already open transaction.

@@ -1,10 +1,12 @@
 //! Backup tests: consistency under load, damaged files, and operation after a restore.
 
 mod after_restore;
+mod clocks;
 mod files;
 mod local;
 mod manual;
 mod point_in_time;
+mod safeguards;
 mod scheduled;
 mod support;
 mod under_load;

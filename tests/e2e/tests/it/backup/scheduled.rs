@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Starts a node in `root/node` that backs up to `root/to` every second. Also returns its cluster's folder there.
-fn start_scheduled(root: &Path, flags: &str) -> Result<(Node, PathBuf)> {
+pub(super) fn start_scheduled(root: &Path, flags: &str) -> Result<(Node, PathBuf)> {
     let (node, to) = (start_node(&root.join("node"))?, root.join("to"));
     let schedule = format!("backup schedule --data node --to {} --unencrypted --every 1s {flags}", to.display());
     expect(root, &schedule, 0, "are scheduled")?;
@@ -20,20 +20,20 @@ fn start_scheduled(root: &Path, flags: &str) -> Result<(Node, PathBuf)> {
     Ok((node, list(&to)?.remove(0)))
 }
 
-fn full_backups(cluster: &Path) -> Result<Vec<PathBuf>> {
+pub(super) fn full_backups(cluster: &Path) -> Result<Vec<PathBuf>> {
     Ok(list(cluster)?.into_iter().filter(|path| path.join("manifest.toml").exists()).collect())
 }
 
-async fn execute(node: &Node, statements: &str) -> Result<()> {
+pub(super) async fn execute(node: &Node, statements: &str) -> Result<()> {
     Ok(sql::connect(node).await?.batch_execute(statements).await?)
 }
 
-fn restart(node: &mut Node) -> Result<()> {
+pub(super) fn restart(node: &mut Node) -> Result<()> {
     node.start(None)?;
     node.wait_ready()
 }
 
-fn wait_for_metric(node: &Node, name: &str, condition: impl Fn(f64) -> bool) -> Result<()> {
+pub(super) fn wait_for_metric(node: &Node, name: &str, condition: impl Fn(f64) -> bool) -> Result<()> {
     wait_until(name, DEADLINE, || {
         let (_, text) = http_get(&node.http, "/metrics").ok()?;
         let value = text.lines().find_map(|line| line.strip_prefix(&format!("rockpool_{name} "))?.parse().ok())?;

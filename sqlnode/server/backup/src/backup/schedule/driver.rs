@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rockpool_base::{Now, Time};
+use rockpool_database::database::DbError;
 use rockpool_database::log_target;
 use rockpool_runtime::{Engine, Role, SafePointHold, Timestamp};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::jobs::{BackupNode, HOLD_MAX, Jobs};
@@ -16,6 +18,8 @@ use super::scheduler::{Input, Scheduler};
 
 /// How often the schedule and the leadership are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the last backup to a destination may delay the first to the next.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The schedule as the leader runs it. Dropping it cancels the jobs.
 struct ActiveSchedule {
@@ -36,6 +40,14 @@ impl ActiveSchedule {
             engine: node.engine.clone(),
         }
     }
+
+    /// Cancels the jobs, and brings the backups up to date if they have a base.
+    async fn finish(mut self, backed_up: Timestamp) {
+        self.running.shutdown().await;
+        if backed_up > Timestamp::ZERO && timeout(FINISH_TIMEOUT, self.jobs.finish(backed_up)).await.is_err() {
+            tracing::warn!(target: log_target!(), "the last incremental backup took too long, and was given up");
+        }
+    }
 }
 
 impl Drop for ActiveSchedule {
@@ -44,44 +56,63 @@ impl Drop for ActiveSchedule {
     }
 }
 
-/// Follows the cluster's schedule until `stop`.
-pub async fn run_schedule(node: BackupNode, stop: CancellationToken) {
-    stop.run_until_cancelled(follow_schedule(&node)).await;
-}
-
-async fn follow_schedule(node: &BackupNode) {
+/// Follows the cluster's schedule until `stop`. The leader then writes a last incremental backup.
+pub async fn run_schedule(node: &BackupNode, stop: &CancellationToken) {
     let started = Instant::now();
     let now = || Now {
         time: Time::default().after(started.elapsed()),
         wall_ms: node.database.environment().now_us().unsigned_abs() / 1_000,
     };
     let (mut active, mut state, mut _hold) = (None::<ActiveSchedule>, None, None::<SafePointHold>);
+    let (mut backed_up, mut backed_up_since, mut was_unreadable) = (Timestamp::ZERO, started, false);
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
-        // The table is missing until a new node has its data.
-        state = ScheduleState::read_stale(&node.database).unwrap_or(state);
-        let backed_up = state.as_ref().map(|state| Timestamp(state.status.restorable_until));
-        let backed_up =
-            backed_up.filter(|until| Duration::from_millis(now().wall_ms.saturating_sub(until.wall_ms())) < HOLD_MAX);
-        _hold = backed_up.map(|until| node.engine.hold_safe_point(until));
-
+        match ScheduleState::read_stale(&node.database) {
+            Ok(read) => (state, was_unreadable) = (read, false),
+            Err(DbError::Fatal(error)) if !was_unreadable => {
+                tracing::error!(target: log_target!(), error, "no backups are taken");
+                was_unreadable = true;
+            }
+            // The table is missing until a new node has its data.
+            Err(_) => {}
+        }
         let leads = node.engine.status().groups.iter().any(|group| group.role == Role::Leader);
         let wanted = state.as_ref().map(|state| &state.schedule).filter(|_| leads);
         if wanted != active.as_ref().map(|active| &active.jobs.schedule) {
-            drop(active.take());
+            let is_left = |old: &ActiveSchedule| {
+                leads && wanted.is_none_or(|new| new.destination != old.jobs.schedule.destination)
+            };
+            if let Some(left) = active.take().filter(is_left) {
+                left.finish(backed_up).await;
+            }
             active = wanted.map(|schedule| ActiveSchedule::new(node, schedule));
         }
+        let reached = Timestamp(state.as_ref().map_or(0, |state| state.status.restorable_until));
+        if reached != backed_up {
+            (backed_up, backed_up_since) = (reached, Instant::now());
+        }
+        let can_continue = backed_up > Timestamp::ZERO && node.engine.safe_point().is_ok_and(|it| it <= backed_up);
+        _hold = (can_continue && backed_up_since.elapsed() < HOLD_MAX).then(|| node.engine.hold_safe_point(backed_up));
+        if stop.is_cancelled() {
+            if let Some(active) = active {
+                active.finish(backed_up).await;
+            }
+            return;
+        }
         let Some(ActiveSchedule { jobs, scheduler, running, .. }) = &mut active else {
-            polls.tick().await;
+            stop.run_until_cancelled(polls.tick()).await;
             continue;
         };
+        if node.engine.disk_space().full {
+            scheduler.hurry(now());
+        }
         while let Some(job) = scheduler.poll_job(now()) {
             let jobs = Arc::clone(jobs);
             running.spawn(async move { jobs.run(job).await });
         }
         let ended = tokio::select! {
-            _ = polls.tick() => continue,
+            _ = stop.run_until_cancelled(polls.tick()) => continue,
             Some(ended) = running.join_next() => ended,
         };
         match ended {

@@ -14,7 +14,7 @@ use rockpool_database::log_target;
 use rockpool_runtime::{Engine, SafePointHold, Timestamp, Transaction};
 use tokio::task::block_in_place;
 
-use super::rows::{Schedule, ScheduleStatus, update_status};
+use super::rows::{Schedule, ScheduleStatus, next_round, update_status};
 use super::scheduler::{Input, Job, Survey};
 use crate::backup::archive::{BackupTarget, BackupWriter};
 use crate::backup::batches::Batches;
@@ -73,9 +73,10 @@ impl Jobs {
         let (name, outcome) = match job {
             Job::Survey => ("survey of the destination", self.survey().await.map(Input::Surveyed)),
             Job::Full => ("full backup", self.write_full().await.map(|()| Input::FullWritten)),
-            Job::Incremental { after } => {
-                ("incremental backup", self.write_increment(after).await.map(|until| Input::IncrementWritten { until }))
-            }
+            Job::Incremental { after } => (
+                "incremental backup",
+                self.write_increment(after, false).await.map(|until| Input::IncrementWritten { until }),
+            ),
         };
         let increment_end = match outcome {
             Ok(Input::IncrementWritten { until }) => until,
@@ -83,6 +84,14 @@ impl Jobs {
         };
         self.record_outcome(name, outcome.as_ref().err(), increment_end).await;
         outcome.unwrap_or(Input::Failed(job))
+    }
+
+    /// Writes the changes up to now, before the node stops or after the schedule has ended.
+    pub(super) async fn finish(&self, after: Timestamp) {
+        match self.write_increment(after, true).await {
+            Ok(until) => self.record_outcome("incremental backup", None, until).await,
+            Err(error) => tracing::warn!(target: log_target!(), %error, "the latest commits are in no backup"),
+        }
     }
 
     async fn record_outcome(&self, name: &str, error: Option<&StartError>, restorable_until: Timestamp) {
@@ -119,8 +128,12 @@ impl Jobs {
 
     /// Commits the next round's number, and takes a snapshot after it. The snapshot's timestamp is thus the present
     /// time even in an idle cluster.
-    async fn begin_round(&self) -> Result<(u64, Transaction, ClusterFacts), StartError> {
-        let round = self.update_status(|status| status.round += 1).await?.round;
+    async fn begin_round(&self, is_last: bool) -> Result<(u64, Transaction, ClusterFacts), StartError> {
+        let round = if is_last {
+            self.node.database.transaction(next_round).await?
+        } else {
+            self.update_status(|status| status.round += 1).await?.round
+        };
         let snapshot = self.node.engine.begin().await.map_err(store_error)?;
         Ok((round, snapshot, self.node.cluster_facts().ok_or_else(|| store_error("it is empty"))?))
     }
@@ -158,9 +171,14 @@ impl Jobs {
     }
 
     async fn delete_expired(&self, storage: &Storage, inventory: &Inventory) -> Result<(), StartError> {
+        let (clock, timeline) = (self.node.database.environment(), self.node.database.timeline()?);
+        let now_ms = clock.wall_time().0 / 1_000;
+        if clock.fallback_us().is_some() {
+            return Ok(());
+        }
         // Age is counted from the newest backup, so that nothing expires while backups fail.
-        let newest_ms = inventory.windows().last().map_or(0, |window| window.end.wall_ms());
-        let cutoff = Timestamp::from_wall_ms(newest_ms.saturating_sub(self.schedule.keep_seconds * 1_000));
+        let newest_ms = inventory.windows().last().map_or(0, |window| timeline.time_of(window.end)).min(now_ms);
+        let cutoff = timeline.certainly_before(newest_ms.saturating_sub(self.schedule.keep_seconds * 1_000));
         let expired = inventory.expired(cutoff);
         for full in expired.fulls {
             let folder = storage.child(&full.name());
@@ -189,7 +207,7 @@ impl Jobs {
     async fn write_full(&self) -> Result<(), StartError> {
         let (storage, recipients) = self.open_destination()?;
         let keys = if self.schedule.without_keys { None } else { Some(self.current_keys().await?) };
-        let (round, snapshot, facts) = self.begin_round().await?;
+        let (round, snapshot, facts) = self.begin_round(false).await?;
         let (timestamp, identity) = (snapshot.read_timestamp(), self.node.node.identity());
         let hold = self.node.engine.hold_safe_point(timestamp);
         let (began, taken_at_us, mut bytes) = (Instant::now(), self.node.database.environment().now_us(), 0);
@@ -232,12 +250,12 @@ impl Jobs {
     }
 
     /// Writes the changes since `after`, and returns the timestamp that they reach.
-    async fn write_increment(&self, after: Timestamp) -> Result<Timestamp, StartError> {
+    async fn write_increment(&self, after: Timestamp, is_last: bool) -> Result<Timestamp, StartError> {
         // From here on, the schedule's status holds the safe point, and only for a limited time.
         let _full_hold = self.full_hold.lock().take_if(|(timestamp, ..)| *timestamp <= after);
         let (storage, recipients) = self.open_destination()?;
         let (round, until, facts) =
-            self.begin_round().await.map(|(round, it, facts)| (round, it.read_timestamp(), facts))?;
+            self.begin_round(is_last).await.map(|(round, it, facts)| (round, it.read_timestamp(), facts))?;
         let mut changes = self.node.engine.changes(after, until).map_err(store_error)?;
         tracing::debug!(target: log_target!(), %after, %until, scans = changes.needs_scan(), "an incremental backup begins");
         let mut writer = IncrementWriter {
@@ -245,6 +263,7 @@ impl Jobs {
             recipients: &recipients,
             cluster: self.node.node.identity().cluster_id,
             facts,
+            timeline: self.node.database.timeline()?,
             id: IncrementId { after, until, round },
             parts_written: 0,
             pending: Vec::new(),

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use rockpool_cluster::error::StartError;
+use rockpool_database::clock::Timeline;
 use rockpool_database::database::cluster_rows::{delete_row, read_row, write_row};
-use rockpool_database::database::{Database, DbError, Refusal, RefusalKind, Tx};
+use rockpool_database::database::{Database, DbError, Refusal, RefusalKind, Tx, read_timeline};
 use rockpool_proto::cluster::v1 as wire;
+use rockpool_runtime::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::backup::encryption::Recipients;
@@ -16,6 +18,8 @@ use crate::backup::storage::Destination;
 const SCHEDULE_ROW: &str = "backup_schedule_1";
 const STATUS_ROW: &str = "backup_status_1";
 
+/// Backups are overdue after two intervals and this long, which covers an election and a retry.
+const OVERDUE_GRACE_SECONDS: u64 = 30;
 const HOUR_SECONDS: u64 = 3_600;
 const KEEP_SECONDS_MAX: u64 = 3_650 * 24 * HOUR_SECONDS;
 // A survey lists every file and reads every manifest, so their numbers are limited.
@@ -110,23 +114,35 @@ pub struct ScheduleStatus {
     pub errors: BTreeMap<String, String>,
 }
 
-impl ScheduleStatus {
-    pub(crate) fn error_lines(&self) -> Vec<String> {
-        self.errors.iter().map(|(job, error)| format!("{job}: {error}")).collect()
-    }
-}
-
 /// A cluster's schedule with its status.
 #[derive(Clone, Debug)]
 pub struct ScheduleState {
     pub schedule: Schedule,
     pub status: ScheduleStatus,
+    pub(in crate::backup) timeline: Timeline,
 }
 
 impl ScheduleState {
     /// Reads this node's replica, which needs no majority. Returns `None` if no backups are scheduled.
     pub fn read_stale(database: &Database) -> Result<Option<ScheduleState>, DbError> {
         database.run_in_open_transaction(&mut database.begin_stale()?, read_state)
+    }
+
+    /// Returns the latest time that the destination can restore, in milliseconds since 1970, or 0.
+    pub fn restorable_ms(&self) -> u64 {
+        self.timeline.time_of(Timestamp(self.status.restorable_until))
+    }
+
+    /// Returns a line for each failing job, and one if backups are overdue: whatever stops them may also keep the leader
+    /// from recording an error.
+    pub fn problems(&self, now_us: i64) -> Vec<String> {
+        let mut lines: Vec<_> = self.status.errors.iter().map(|(job, error)| format!("{job}: {error}")).collect();
+        let age_seconds = (now_us.unsigned_abs() / 1_000).saturating_sub(self.restorable_ms()) / 1_000;
+        let due_seconds = self.schedule.every_seconds.saturating_mul(2).saturating_add(OVERDUE_GRACE_SECONDS);
+        if self.status.restorable_until > 0 && age_seconds > due_seconds {
+            lines.push(format!("overdue: the last backup is {age_seconds} s old"));
+        }
+        lines
     }
 
     pub fn unreadable_console_json(error: &DbError) -> serde_json::Value {
@@ -140,20 +156,24 @@ impl ScheduleState {
     }
 
     /// Returns what the console shows besides the metrics.
-    pub fn to_console_json(&self) -> serde_json::Value {
+    pub fn to_console_json(&self, now_us: i64) -> serde_json::Value {
         serde_json::json!({
             "destination": self.schedule.destination,
             "encrypted": !self.schedule.recipients.is_empty(),
             "full_every_seconds": self.schedule.full_every_seconds,
             "keep_seconds": self.schedule.keep_seconds,
-            "errors": self.status.error_lines(),
+            "errors": self.problems(now_us),
         })
     }
 }
 
 pub(in crate::backup) fn read_state(tx: &mut Tx<'_>) -> Result<Option<ScheduleState>, DbError> {
     let Some(schedule) = read_row(tx, SCHEDULE_ROW)? else { return Ok(None) };
-    Ok(Some(ScheduleState { schedule, status: read_row(tx, STATUS_ROW)?.unwrap_or_default() }))
+    Ok(Some(ScheduleState {
+        schedule,
+        status: read_row(tx, STATUS_ROW)?.unwrap_or_default(),
+        timeline: read_timeline(tx)?,
+    }))
 }
 
 /// Replaces or removes the schedule.
@@ -167,7 +187,7 @@ pub(in crate::backup) fn set_schedule(tx: &mut Tx<'_>, schedule: Option<&Schedul
 
 /// Makes the schedule, if there is one, take a full backup now. Only those hold the cluster's keys.
 pub fn request_full_backup(tx: &mut Tx<'_>) -> Result<(), DbError> {
-    let Some(ScheduleState { schedule, status }) = read_state(tx)? else { return Ok(()) };
+    let Some(ScheduleState { schedule, status, .. }) = read_state(tx)? else { return Ok(()) };
     let round = status.round + 1;
     write_row(tx, SCHEDULE_ROW, &Schedule { set_in_round: round, ..schedule })?;
     write_row(tx, STATUS_ROW, &ScheduleStatus { round, ..status })
@@ -175,7 +195,7 @@ pub fn request_full_backup(tx: &mut Tx<'_>) -> Result<(), DbError> {
 
 /// Makes the schedule, if there is one, begin with a full backup that continues none of the earlier ones.
 pub fn restart_backup_history(tx: &mut Tx<'_>) -> Result<(), DbError> {
-    let Some(ScheduleState { schedule, status }) = read_state(tx)? else { return Ok(()) };
+    let Some(ScheduleState { schedule, status, .. }) = read_state(tx)? else { return Ok(()) };
     let round = status.round + 1;
     write_row(tx, SCHEDULE_ROW, &Schedule { set_in_round: round, ..schedule })?;
     write_row(tx, STATUS_ROW, &ScheduleStatus { round, first_round: round, ..Default::default() })
@@ -184,6 +204,13 @@ pub fn restart_backup_history(tx: &mut Tx<'_>) -> Result<(), DbError> {
 /// Removes the schedule and its status.
 pub(in crate::backup) fn delete_rows(tx: &mut Tx<'_>) -> Result<(), DbError> {
     [SCHEDULE_ROW, STATUS_ROW].into_iter().try_for_each(|name| delete_row(tx, name))
+}
+
+/// Takes the next round's number, also for the last backup of a schedule that has ended.
+pub(super) fn next_round(tx: &mut Tx<'_>) -> Result<u64, DbError> {
+    let mut status: ScheduleStatus = read_row(tx, STATUS_ROW)?.unwrap_or_default();
+    status.round += 1;
+    write_row(tx, STATUS_ROW, &status).map(|()| status.round)
 }
 
 /// Changes and returns the status. Fails if `schedule` is no longer the cluster's.
@@ -200,4 +227,25 @@ pub(super) async fn update_status(
         write_row(tx, STATUS_ROW, &status).map(|()| status)
     };
     database.transaction(update).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overdue_backups_are_a_problem_without_any_recorded_error() {
+        let wire = wire::BackupSchedule {
+            destination: "/backups".into(),
+            every_seconds: 5,
+            full_every_seconds: 60,
+            keep_seconds: 60,
+            ..Default::default()
+        };
+        let status = ScheduleStatus { restorable_until: Timestamp::from_wall_ms(100_000).0, ..Default::default() };
+        let state =
+            ScheduleState { schedule: Schedule::from_wire(wire).unwrap(), status, timeline: Timeline::default() };
+        assert!(state.problems(140_000_000).is_empty());
+        assert_eq!(state.problems(141_000_000), ["overdue: the last backup is 41 s old"]);
+    }
 }

@@ -10,6 +10,7 @@ use rockpool_runtime::Timestamp;
 
 /// The interval between surveys, which notice lost files and delete expired ones.
 const SURVEY_INTERVAL: Duration = Duration::from_secs(600);
+const HURRIED_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(15);
 /// The longest delay before another full backup, which is expensive even if it fails.
 const FULL_RETRY_DELAY_MAX: Duration = Duration::from_secs(1_800);
@@ -95,6 +96,11 @@ impl Scheduler {
                 self.full_retry_delay = (2 * self.full_retry_delay).min(FULL_RETRY_DELAY_MAX);
             }
         }
+    }
+
+    /// Brings the next incremental backup forward, because a full disk waits for it to release old versions.
+    pub(super) fn hurry(&mut self, now: Now) {
+        self.increment_at = self.increment_at.min(now.time.after(HURRIED_INTERVAL));
     }
 
     /// Returns a job to start now. The driver calls it after every input, and at least once a second.

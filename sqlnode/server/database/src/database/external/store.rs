@@ -146,7 +146,8 @@ impl ExternalStore {
         let (pooled, worked) = block_in_place(|| {
             let _step = Span::child_of_current("execute");
             let mut executor = ExternalExecutor::new(pooled, &self.0.statistics, &self.0.closed);
-            let worked = work(&mut Tx::new(&mut executor, self.environment().now_us()));
+            let worked =
+                work(&mut Tx::new(&mut executor, self.environment().now_us()).judged_by(&**self.environment()));
             executor.finish().map(|(pooled, failure)| (pooled, failure.map_or(worked, Err)))
         })?;
         let _step = Span::child_of_current("commit");

@@ -1,0 +1,51 @@
+//! Tests that all nodes see the same destination: one writes a marker file, and the others seek it.
+
+use futures::future::join_all;
+use rockpool_cluster::cluster::NodeClient;
+use rockpool_cluster::error::StartError;
+use rockpool_database::database::{Environment, SystemEnvironment};
+use rockpool_proto::NodeId;
+use rockpool_proto::operations::v1::MarkerRequest;
+use rockpool_proto::operations::v1::marker_request::Step;
+use rockpool_proto::operations::v1::operations_client::OperationsClient;
+
+use super::schedule::Schedule;
+use super::storage::Storage;
+
+/// Performs a node's step, and returns whether the marker exists afterwards.
+pub async fn run_marker_step(request: &MarkerRequest) -> Result<bool, StartError> {
+    let storage = Storage::open(&Schedule::parse_destination(&request.destination)?)?;
+    let name = format!("rockpool-check-{:016x}", request.id);
+    match request.step() {
+        Step::Write => storage.create_atomically(&name, Vec::new()).await.map(|()| true),
+        Step::Delete => storage.delete(&name).await.map(|()| false),
+        Step::Seek => match storage.read(&name).await {
+            Err(StartError::Damaged { .. }) => Ok(false),
+            read => read.map(|_| true),
+        },
+    }
+}
+
+/// Fails if a node does not see what another writes. Nodes that are down, or of an earlier release, are passed over.
+pub async fn check_shared(nodes: &[(NodeId, NodeClient)], destination: &str) -> Result<(), StartError> {
+    let environment: &dyn Environment = &SystemEnvironment;
+    let id = u64::from_le_bytes(environment.random());
+    let call = async |node: &NodeClient, step: Step| {
+        let request = MarkerRequest { destination: destination.to_owned(), id, step: step.into() };
+        let reply = OperationsClient::new(node.clone().into_channel()).marker(request).await;
+        reply.ok().map(|reply| reply.get_ref().exists)
+    };
+    for (writer, client) in nodes {
+        if call(client, Step::Write).await.is_none() {
+            continue;
+        }
+        let seen = join_all(nodes.iter().map(|(_, node)| call(node, Step::Seek))).await;
+        call(client, Step::Delete).await;
+        let Some(((other, _), _)) = nodes.iter().zip(seen).find(|(_, seen)| *seen == Some(false)) else { break };
+        return Err(StartError::Refused(format!(
+            "{other} does not see what {writer} writes to {destination}, so the schedule is unchanged. Use a folder \
+             that all nodes share, or a bucket"
+        )));
+    }
+    Ok(())
+}

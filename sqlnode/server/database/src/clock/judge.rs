@@ -1,0 +1,246 @@
+//! Judges a host's wall clock against the other members' and against its own past.
+//!
+//! Each clock is kept as its offset from the monotonic clock, which is constant until somebody sets it.
+
+use std::collections::BTreeMap;
+
+use rockpool_base::{Now, Time};
+use rockpool_proto::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// Clocks that differ by no more than this agree.
+pub const TOLERANCE_MS: u64 = 60_000;
+const HOUR_MS: i64 = 3_600_000;
+/// A longer time between two runs counts as a leap, since a node can't tell the two apart.
+const DOWNTIME_MAX_MS: i64 = HOUR_MS;
+/// A leap is accepted after the node has run for as long as the leap is, or for this long.
+const PROBATION_MAX_MS: i64 = 24 * HOUR_MS;
+/// How long the last reading of a member that no longer answers counts.
+const READING_LIFE_US: u64 = 3_600_000_000;
+
+/// The reason why a node deletes nothing by age.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Doubt {
+    /// The other members have not been asked yet.
+    Unchecked,
+    /// A majority agrees on another time, which the node uses.
+    Outvoted,
+    /// Members disagree, and no majority decides.
+    Disputed,
+    /// The clock is far from the node's own past, and no majority confirms it.
+    Leapt,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Verdict {
+    pub doubt: Option<Doubt>,
+    /// How far the host's clock is ahead of the trusted time.
+    pub ahead_ms: i64,
+    trusted_ms: i64,
+}
+
+impl Verdict {
+    pub(super) fn trusted_us(&self) -> i64 {
+        self.trusted_ms.saturating_mul(1_000)
+    }
+
+    /// Describes the doubt for an operator.
+    pub fn warning(&self) -> Option<String> {
+        let side = if self.ahead_ms > 0 { "ahead of" } else { "behind" };
+        let distance = format!("is {} s {side}", self.ahead_ms.unsigned_abs() / 1_000);
+        let cause = match self.doubt? {
+            Doubt::Unchecked => "is not yet compared with the other members'".to_owned(),
+            Doubt::Outvoted => format!("{distance} the majority's, whose time it uses"),
+            Doubt::Disputed => "differs from another member's, and no majority decides".to_owned(),
+            Doubt::Leapt => format!("{distance} the last time that it trusted"),
+        };
+        Some(format!("the node's clock {cause}; it deletes nothing by age"))
+    }
+}
+
+/// What a judge remembers across restarts, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockRecord {
+    trusted_ms: i64,
+    probation: Option<Probation>,
+}
+
+/// A clock that has leapt, and the trusted time at which it is accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Probation {
+    ahead_ms: i64,
+    ends_ms: i64,
+}
+
+/// What the members' clocks showed at the last check.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Poll {
+    NotTaken,
+    Majority,
+    Split,
+    /// Too few members have answered, and none disagrees.
+    Silent,
+}
+
+pub struct ClockJudge {
+    trusted_offset_ms: i64,
+    probation: Option<Probation>,
+    readings: BTreeMap<NodeId, (Time, i64)>,
+    poll: Poll,
+}
+
+fn monotonic_ms(now: Now) -> i64 {
+    (now.time.0 / 1_000).cast_signed()
+}
+
+pub(super) fn offset_ms(now: Now) -> i64 {
+    i64::try_from(now.wall_ms).unwrap_or(i64::MAX) - monotonic_ms(now)
+}
+
+fn agree(one_ms: i64, other_ms: i64) -> bool {
+    one_ms.abs_diff(other_ms) <= TOLERANCE_MS
+}
+
+impl ClockJudge {
+    /// `record` is `None` for a node without a past.
+    pub fn new(now: Now, record: Option<ClockRecord>) -> ClockJudge {
+        let own = offset_ms(now);
+        let recorded = record.map_or(own, |record| record.trusted_ms.saturating_sub(monotonic_ms(now)));
+        let is_plausible = (0..=DOWNTIME_MAX_MS).contains(&own.saturating_sub(recorded));
+        ClockJudge {
+            trusted_offset_ms: if is_plausible { own } else { recorded },
+            probation: record.and_then(|record| record.probation),
+            readings: BTreeMap::new(),
+            poll: Poll::NotTaken,
+        }
+    }
+
+    /// Records what another member's clock has just shown.
+    pub fn handle_reading(&mut self, now: Now, node: NodeId, wall_ms: u64) {
+        self.readings.insert(node, (now.time, offset_ms(Now { wall_ms, ..now })));
+    }
+
+    /// Judges the clock anew. The driver calls it every few seconds, after asking the `others`.
+    pub fn check(&mut self, now: Now, others: &[NodeId]) {
+        self.readings.retain(|node, (at, _)| others.contains(node) && now.time.since_us(*at) < READING_LIFE_US);
+        let own = offset_ms(now);
+        let clocks: Vec<i64> = std::iter::once(own).chain(self.readings.values().map(|(_, offset)| *offset)).collect();
+        let support = |clock: i64| clocks.iter().filter(|other| agree(clock, **other)).count();
+        let has_majority = |clock: &i64| !others.is_empty() && 2 * support(*clock) > others.len() + 1;
+        if let Some(majority) = clocks.iter().copied().find(has_majority) {
+            (self.poll, self.trusted_offset_ms, self.probation) = (Poll::Majority, majority, None);
+        } else if support(own) < clocks.len() {
+            (self.poll, self.probation) = (Poll::Split, None);
+        } else {
+            self.poll = Poll::Silent;
+            self.check_against_past(now);
+        }
+    }
+
+    fn check_against_past(&mut self, now: Now) {
+        let Verdict { ahead_ms, trusted_ms, .. } = self.verdict(now);
+        // Later downtime continues a probation, or a node that is off every night would never end one.
+        let is_continued = |it: &Probation| agree(it.ahead_ms, ahead_ms) || (0..ahead_ms).contains(&it.ahead_ms);
+        self.probation = self.probation.filter(is_continued);
+        if let Some(passed) = self.probation.take_if(|it| it.ends_ms <= trusted_ms) {
+            self.trusted_offset_ms = self.trusted_offset_ms.saturating_add(passed.ahead_ms);
+        }
+        let Verdict { ahead_ms, trusted_ms, doubt } = self.verdict(now);
+        if doubt.is_none() {
+            self.confirm(now);
+        } else if self.probation.is_none() {
+            let ends_ms = trusted_ms.saturating_add(ahead_ms.saturating_abs().min(PROBATION_MAX_MS));
+            self.probation = Some(Probation { ahead_ms, ends_ms });
+        }
+    }
+
+    /// Accepts the host's clock, unless other members have a say.
+    pub fn confirm(&mut self, now: Now) {
+        if self.poll == Poll::Silent {
+            (self.trusted_offset_ms, self.probation) = (offset_ms(now), None);
+        }
+    }
+
+    pub fn verdict(&self, now: Now) -> Verdict {
+        let ahead_ms = offset_ms(now).saturating_sub(self.trusted_offset_ms);
+        let doubt = match self.poll {
+            Poll::NotTaken => Some(Doubt::Unchecked),
+            Poll::Split => Some(Doubt::Disputed),
+            _ if agree(ahead_ms, 0) => None,
+            Poll::Majority => Some(Doubt::Outvoted),
+            Poll::Silent => Some(Doubt::Leapt),
+        };
+        Verdict { doubt, ahead_ms, trusted_ms: monotonic_ms(now).saturating_add(self.trusted_offset_ms) }
+    }
+
+    pub fn record(&self, now: Now) -> ClockRecord {
+        ClockRecord { trusted_ms: self.verdict(now).trusted_ms, probation: self.probation }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the clocks after `uptime` hours, when the wall clock shows the hour `wall`.
+    fn at(uptime: u64, wall: u64) -> Now {
+        Now { time: Time(uptime * 3_600_000_000), wall_ms: wall * 3_600_000 }
+    }
+
+    /// Returns the doubt and the trusted hour. `others` has each member's hour, or 0 if it does not answer.
+    fn check(judge: &mut ClockJudge, now: Now, others: &[u64]) -> (Option<Doubt>, i64) {
+        let nodes: Vec<_> = (0..others.len() as u64).map(NodeId).collect();
+        for (node, hour) in nodes.iter().zip(others).filter(|(_, hour)| **hour > 0) {
+            judge.handle_reading(now, *node, at(0, *hour).wall_ms);
+        }
+        judge.check(now, &nodes);
+        (judge.verdict(now).doubt, judge.verdict(now).trusted_ms / HOUR_MS)
+    }
+
+    fn restart(wall: u64) -> ClockJudge {
+        ClockJudge::new(at(0, wall), Some(ClockRecord { trusted_ms: 100 * HOUR_MS, probation: None }))
+    }
+
+    #[test]
+    fn a_majority_decides_and_without_one_the_past_does() {
+        for (own, others, expected) in [
+            (900, &[200, 200][..], (Some(Doubt::Outvoted), 200)),
+            (100, &[200, 200], (Some(Doubt::Outvoted), 200)),
+            (200, &[200, 900], (None, 200)),
+            (200, &[200, 0], (None, 200)),
+            (100, &[900], (Some(Doubt::Disputed), 100)),
+            (900, &[100, 0], (Some(Doubt::Disputed), 100)),
+            (900, &[900, 0, 0, 0], (Some(Doubt::Leapt), 100)),
+            (900, &[], (Some(Doubt::Leapt), 100)),
+            (1, &[], (Some(Doubt::Leapt), 100)),
+            (101, &[], (None, 101)),
+        ] {
+            let mut judge = restart(own);
+            assert_eq!(judge.verdict(at(0, own)).doubt, Some(Doubt::Unchecked));
+            assert_eq!(check(&mut judge, at(0, own), others), expected, "{own} against {others:?}");
+            judge.confirm(at(0, own));
+            assert_eq!(judge.verdict(at(0, own)).doubt, expected.0.filter(|doubt| *doubt != Doubt::Leapt));
+        }
+    }
+
+    #[test]
+    fn a_leap_is_doubted_at_once_and_until_it_is_undone_or_has_lasted() {
+        let mut judge = restart(100);
+        check(&mut judge, at(0, 100), &[]);
+        assert_eq!(judge.verdict(at(0, 900)).doubt, Some(Doubt::Leapt));
+        assert_eq!(check(&mut judge, at(0, 900), &[]), (Some(Doubt::Leapt), 100));
+        assert_eq!(check(&mut judge, at(30, 130), &[]), (None, 130));
+        check(&mut judge, at(30, 900), &[]);
+        assert_eq!(check(&mut judge, at(53, 923), &[]), (Some(Doubt::Leapt), 153));
+        assert_eq!(check(&mut judge, at(54, 924), &[]), (None, 924));
+    }
+
+    #[test]
+    fn a_probation_survives_a_restart_but_covers_no_further_leap() {
+        let mut judge = restart(200);
+        check(&mut judge, at(0, 200), &[]);
+        let mut judge = ClockJudge::new(at(0, 900), Some(judge.record(at(20, 220))));
+        assert_eq!(check(&mut judge, at(0, 900), &[]), (Some(Doubt::Leapt), 120));
+        assert_eq!(check(&mut judge, at(4, 904), &[]), (Some(Doubt::Leapt), 224));
+    }
+}

@@ -1,0 +1,55 @@
+//! Protects a node against wrong clocks (`docs/decisions/0069-clocks.md`).
+//!
+//! ```text
+//!   judge      whether this host's clock can be trusted, and which time to use
+//!   timeline   which commits a time stands for
+//!   recorder   when the timeline needs a new period
+//! ```
+//!
+//! All three are sans-IO. The node's task `clock` drives them.
+
+mod judge;
+mod recorder;
+mod timeline;
+
+use parking_lot::RwLock;
+use rockpool_base::Now;
+use rockpool_metadata::database::{Environment, SystemEnvironment};
+use rockpool_runtime::read_clocks;
+
+pub use judge::{ClockJudge, ClockRecord, Doubt, TOLERANCE_MS, Verdict};
+pub use recorder::{Recorder, Sample};
+pub use timeline::Timeline;
+
+/// A running node's clock. Every reading is judged, so a leap has no effect before the next check either.
+pub struct NodeClock(RwLock<ClockJudge>);
+
+impl NodeClock {
+    pub fn new(record: Option<ClockRecord>) -> NodeClock {
+        NodeClock(RwLock::new(ClockJudge::new(read_clocks(), record)))
+    }
+
+    pub fn verdict(&self) -> Verdict {
+        self.0.read().verdict(read_clocks())
+    }
+
+    pub fn with_judge<T>(&self, step: impl FnOnce(&mut ClockJudge, Now) -> T) -> T {
+        step(&mut self.0.write(), read_clocks())
+    }
+}
+
+impl Environment for NodeClock {
+    fn now_us(&self) -> i64 {
+        let (own_us, verdict) = (SystemEnvironment.now_us(), self.verdict());
+        if verdict.doubt == Some(Doubt::Outvoted) { verdict.trusted_us() } else { own_us }
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        SystemEnvironment.fill_random(bytes);
+    }
+
+    fn fallback_us(&self) -> Option<i64> {
+        let verdict = self.verdict();
+        verdict.doubt.map(|_| verdict.trusted_us())
+    }
+}

@@ -1,0 +1,107 @@
+//! Wrong clocks: they delete nothing, and a time means the right commits or is refused.
+
+use super::query_text;
+use super::scheduled::{execute, full_backups, restart, start_scheduled, wait_for_metric};
+use super::support::{DEADLINE, expect, run, start_node, stop_node, wait_for_status};
+use anyhow::Result;
+use rockpool_e2e::node::http_get;
+use rockpool_e2e::{Cluster, Node, Process, preload, sql, wait_until};
+use std::path::Path;
+
+const NOTES: &str = "SELECT string_agg(note, ' ' ORDER BY note) FROM notes";
+
+fn start_ahead(root: &Path, node: &mut Node, days: u32) -> Result<()> {
+    let mut command = node.start_command()?;
+    command.env("LD_PRELOAD", preload::build(root, "clock", include_str!("shifted_clock.c"))?);
+    command.env("CLOCK_AHEAD_DAYS", days.to_string());
+    node.process = Some(Process::start("node", command, &node.log, false)?);
+    Ok(())
+}
+
+/// Returns the true time, in a millisecond that has no commit of the test.
+async fn true_time(node: &Node) -> Result<String> {
+    let client = sql::connect(node).await?;
+    let ms = std::time::UNIX_EPOCH.elapsed()?.as_millis() + 5;
+    client.batch_execute("SELECT pg_sleep(0.01)").await?;
+    Ok(query_text(&client, &format!("to_timestamp({ms} / 1000.0)")).await?.replace(' ', "T"))
+}
+
+fn wait_for_increments(node: &Node) -> Result<serde_json::Value> {
+    let mut last = serde_json::Value::Null;
+    for _ in 0..3 {
+        last = wait_for_status(node, "a backup", |it| it["restorable_timestamp"] != last["restorable_timestamp"])?;
+    }
+    Ok(last)
+}
+
+#[tokio::test]
+async fn after_a_start_in_the_future_times_are_right_or_refused_and_no_backup_has_expired() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, (mut node, cluster)) = (folder.path(), start_scheduled(folder.path(), "--full-every 2s --keep 1h")?);
+    execute(&node, "CREATE TABLE notes (note text); INSERT INTO notes VALUES ('a')").await?;
+    let before = true_time(&node).await?;
+    let fulls = wait_until("full backups", DEADLINE, || full_backups(&cluster).ok().filter(|it| it.len() > 1))?;
+    stop_node(&mut node)?;
+
+    start_ahead(root, &mut node, 400)?;
+    node.wait_ready()?;
+    execute(&node, "INSERT INTO notes VALUES ('b')").await?;
+    let during = true_time(&node).await?;
+    wait_for_increments(&node)?;
+    let doctor = run(root, "doctor --data node")?.1;
+    stop_node(&mut node)?;
+
+    restart(&mut node)?;
+    execute(&node, "INSERT INTO notes VALUES ('c')").await?;
+    let after = true_time(&node).await?;
+    execute(&node, "INSERT INTO notes VALUES ('d')").await?;
+    let (status, client) = (wait_for_increments(&node)?, sql::connect(&node).await?);
+    assert!(fulls.iter().all(|full| full.exists()), "backups have expired");
+    assert!(doctor.contains("ahead of the last time that it trusted"), "{doctor}");
+    let until = status["restorable_until"].as_str().unwrap_or_default();
+    assert_eq!(query_text(&client, &format!("timestamptz '{until}' BETWEEN '{after}' AND now()")).await?, "true");
+    for (name, time, notes) in [("before", &before, "a"), ("after", &after, "a b c")] {
+        expect(root, &format!("restore --from to --data {name} --at {time}"), 0, "new cluster")?;
+        let restored = start_node(&root.join(name))?;
+        assert_eq!(query_text(&sql::connect(&restored).await?, NOTES).await?, notes);
+        let past = client.query_one(&format!("{NOTES} AS OF SYSTEM TIME '{time}'"), &[]).await?;
+        assert_eq!(past.get::<_, &str>(0), notes);
+    }
+    let changes = expect(root, &format!("changes --data node --until-now --after {after}"), 0, r#""note":"d""#)?;
+    assert_eq!(changes.matches("insert").count(), 1, "{changes}");
+    expect(root, &format!("restore --from to --data during --at {during}"), 3, "clock was wrong")?;
+    expect(root, &format!("changes --data node --until-now --after {during}"), 3, "clock was wrong")?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_follower_in_the_future_uses_the_majoritys_time_and_is_not_ready() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, mut cluster) = (folder.path(), Cluster::start(folder.path(), 3)?);
+    let node = &mut cluster.nodes[2];
+    stop_node(node)?;
+    start_ahead(root, node, 40)?;
+    let is_judged = |(status, why): &(u16, String)| *status == 200 || why.contains("clock");
+    let (status, why) = wait_until("a verdict", DEADLINE, || http_get(&node.http, "/ready").ok().filter(is_judged))?;
+    assert!(status == 503 && why.contains("ahead of the majority's"), "{why}");
+    let is_near = format!("now() < timestamptz '{}' + interval '1 hour'", true_time(node).await?);
+    assert_eq!(query_text(&sql::connect(node).await?, &is_near).await?, "true");
+    wait_for_metric(node, "clock_doubted", |doubted| doubted == 1.0)?;
+    expect(root, "doctor --data node1", 1, "n3: the node's clock is")?;
+    expect(root, "confirm-clock --data node3", 3, "Correct the clock")?;
+    Ok(())
+}
+
+#[test]
+fn an_operator_confirms_a_long_downtime() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, mut node) = (folder.path(), start_node(&folder.path().join("node"))?);
+    stop_node(&mut node)?;
+    start_ahead(root, &mut node, 3)?;
+    node.wait_ready()?;
+    assert!(run(root, "doctor --data node")?.1.contains("confirm-clock"));
+    assert!(std::fs::read_to_string(&node.log)?.contains("deletes nothing by age"));
+    expect(root, "confirm-clock --data node", 0, "trusts its clock")?;
+    assert!(!run(root, "doctor --data node")?.1.contains("confirm-clock"));
+    Ok(())
+}
