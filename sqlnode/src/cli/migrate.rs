@@ -64,9 +64,15 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let left_behind =
         block_on(async { StoppedNode::open(with_database, to_embedded).await?.migrate(&progress).await })?;
     after.save()?;
-    if !left_behind.is_empty() {
-        let _ =
-            writeln!(std::io::stderr(), "These are not metadata, and stay in the source: {}", left_behind.join(", "));
+    for note in &left_behind.notes {
+        let _ = writeln!(std::io::stderr(), "{note}");
+    }
+    if !left_behind.tables.is_empty() {
+        let _ = writeln!(
+            std::io::stderr(),
+            "These are not metadata, and stay in the source: {}",
+            left_behind.tables.join(", ")
+        );
     }
     let store = after.config.store.url.as_ref().map_or_else(|| "the node's folder".to_owned(), ToString::to_string);
     let data = shell_quote(&after.config.data.display().to_string());

@@ -8,6 +8,7 @@
 //! emptied. The cluster keeps its id and its CA, so devices notice only an outage.
 
 mod copy;
+mod foreign_keys;
 mod tables;
 
 use std::sync::Arc;
@@ -22,9 +23,10 @@ use rockpool_cluster::error::{ConfigError, StartError};
 use rockpool_cluster::identity::{
     DataFolder, Identity, IdentityRecord, Keyring, StoreState, is_stateless, read_identity,
 };
-use rockpool_database::database::{Database, DbError, ExternalStore, SystemEnvironment, Tx, count, time};
+use rockpool_database::database::{
+    Database, DbError, ExternalStore, SystemEnvironment, Tx, count, delete_timeline, time,
+};
 use rockpool_database::roles;
-use rockpool_metadata::database::Backend;
 use rockpool_metadata::meta::schema;
 use rockpool_proto::NodeId;
 use rockpool_runtime::{Engine, EngineOptions, VersionRange};
@@ -36,6 +38,13 @@ use super::stateless::{connect_error, explain};
 
 /// Receives the name and the number of rows of each table that has been copied.
 pub(crate) type TableProgress<'a> = &'a dyn Fn(&str, u64);
+
+/// What the operator must know after a migration.
+pub(crate) struct Leftovers {
+    /// The tables that the other store has no place for.
+    pub(crate) tables: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
 
 /// The folder of a stopped node, and the external database that the settings name.
 pub(crate) struct StoppedNode {
@@ -66,8 +75,8 @@ impl StoppedNode {
         Ok(StoppedNode { folder, identity, external: Database::from_external(store.clone()), store })
     }
 
-    /// Moves the data to the store that the node does not use. Returns the tables that the other store has no place for.
-    pub(crate) async fn migrate(&self, progress: TableProgress<'_>) -> Result<Vec<String>, StartError> {
+    /// Moves the data to the store that the node does not use.
+    pub(crate) async fn migrate(&self, progress: TableProgress<'_>) -> Result<Leftovers, StartError> {
         let to_external = !is_stateless(self.folder.path());
         // The engine of a larger cluster would wait for the other members.
         check_alone(&read_members(self.folder.path())?, self.identity.node_id)?;
@@ -85,7 +94,7 @@ impl StoppedNode {
         Ok(left_behind)
     }
 
-    async fn import(&self, embedded: &Database, progress: TableProgress<'_>) -> Result<Vec<String>, StartError> {
+    async fn import(&self, embedded: &Database, progress: TableProgress<'_>) -> Result<Leftovers, StartError> {
         let cluster_id = self.identity.cluster_id;
         compat::migrate(embedded).await?;
         self.check_only_member(embedded).await?;
@@ -93,7 +102,7 @@ impl StoppedNode {
             .await?;
         let mut left_behind = self.copy_tables(embedded, true, progress).await?;
         let databases = DatabaseInfo::list_others(&embedded.begin().await?, embedded.caches()).map_err(DbError::Sql)?;
-        left_behind.extend(databases.iter().filter(|it| !it.is_empty).map(|it| format!("database {}", it.name)));
+        left_behind.tables.extend(databases.iter().filter(|it| !it.is_empty).map(|it| format!("database {}", it.name)));
         let authorities = Keyring::read(self.folder.path())?.state();
         let ensure_authorities = |tx: &mut Tx<'_>| -> Result<(), DbError> {
             if read_ca_state(tx)?.is_none() { write_ca_state(tx, Some(&authorities)) } else { Ok(()) }
@@ -108,7 +117,7 @@ impl StoppedNode {
         engine: &Engine,
         embedded: &Database,
         progress: TableProgress<'_>,
-    ) -> Result<Vec<String>, StartError> {
+    ) -> Result<Leftovers, StartError> {
         let cluster_id = self.identity.cluster_id;
         let from = [Phase::Filled, Phase::Active, Phase::Exporting, Phase::Exported];
         record::check(record::inspect(&self.store).await?, cluster_id, &from)?;
@@ -121,6 +130,7 @@ impl StoppedNode {
         }
         let left_behind = self.copy_tables(embedded, false, progress).await?;
         embedded.transaction(restart_backup_history).await?;
+        embedded.transaction(delete_timeline).await?;
         record::advance(&self.store, cluster_id, &[Phase::Exporting], Phase::Exported).await?;
         Ok(left_behind)
     }
@@ -136,7 +146,7 @@ impl StoppedNode {
         embedded: &Database,
         to_external: bool,
         progress: TableProgress<'_>,
-    ) -> Result<Vec<String>, DbError> {
+    ) -> Result<Leftovers, DbError> {
         for database in [embedded, &self.external] {
             database.transaction(create_system_tables).await?;
             database.transaction(roles::ensure_newer_columns).await?;
@@ -146,8 +156,7 @@ impl StoppedNode {
         let in_external = self.store.report(tables::read_columns).await?;
         let tables = tables::plan(&in_embedded, &in_external, &self.store.report(tables::read_constraints).await?)?;
         let (source, target) = if to_external { (embedded, &self.external) } else { (&self.external, embedded) };
-        let names: Vec<String> = tables.iter().map(tables::Table::quoted_name).collect();
-        target.change_schema(&format!("TRUNCATE {}", names.join(", "))).await?;
+        let keys = foreign_keys::truncate(target, &tables).await?;
         for table in &tables {
             progress(&table.name, copy::copy_table(source, target, table).await?);
         }
@@ -163,7 +172,7 @@ impl StoppedNode {
         left_behind.retain(|name| !tables::describes_store(name) && tables.iter().all(|table| table.name != *name));
         // An external database may also hold the tables of other programs.
         left_behind.retain(|name| to_external || tables::is_metadata(name));
-        Ok(left_behind)
+        Ok(Leftovers { tables: left_behind, notes: foreign_keys::validate(target, &keys).await? })
     }
 
     /// Prepares a database that has lost commits for the cluster's next start. See `docs/operating/after-restore.md`.

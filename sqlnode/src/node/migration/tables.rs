@@ -96,7 +96,7 @@ pub(super) fn plan(embedded: &Columns, external: &Columns, constraints: &Constra
     Ok(tables)
 }
 
-fn quote(name: &str) -> String {
+pub(super) fn quote(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 

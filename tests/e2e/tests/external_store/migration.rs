@@ -75,3 +75,28 @@ fn a_database_of_another_cluster_is_not_overwritten() -> Result<()> {
     assert_eq!(exit_status(&mut owner)?, Some(3), "a running node leaves a copy that is no longer in use");
     Ok(())
 }
+
+#[test]
+fn foreign_keys_to_the_metadata_survive_the_way_there_and_back() -> Result<()> {
+    let (folder, postgres) = (tempfile::tempdir()?, Postgres::start(0)?);
+    let mut cluster = Cluster::start(folder.path(), 1)?;
+    let node = &mut cluster.nodes[0];
+    sql::run_transaction(node, FILL)?;
+    for (table, login) in [("billing", "u1"), ("orphaned", "u2")] {
+        let create = format!("CREATE TABLE {table} (a uuid REFERENCES meta.accounts ON DELETE CASCADE)");
+        let fill = format!("INSERT INTO {table} SELECT account_id FROM meta.accounts WHERE login_key = '{login}'");
+        sql::run_transaction(node, &format!("{create}; {fill}"))?;
+    }
+    stop(node)?;
+    migrate(node, &postgres, 0)?;
+    postgres.sql(0, "rockpool", "DELETE FROM meta.accounts WHERE login_key = 'u2'")?;
+    let report = run(node, &["migrate", "--to", "embedded"], 0)?;
+    ensure!(report.contains("orphaned_a_fkey") && !report.contains("billing_a_fkey"), "{report}");
+    node.start(None)?;
+    node.wait_ready()?;
+    ensure!(sql::run_transaction(node, "INSERT INTO orphaned VALUES (gen_random_uuid())").is_err());
+    sql::run_transaction(
+        node,
+        "SELECT 1 / count(*) FROM billing, orphaned, pg_constraint WHERE conname = 'billing_a_fkey' AND convalidated",
+    )
+}
