@@ -1,5 +1,6 @@
 // Markdown and emoji in messages.
 
+import { readFileSync } from "node:fs";
 import { type Piece, parse, plainText } from "../../peer/page/talk/markdown";
 import { withoutSpoilers } from "../../peer/page/talk/safeText";
 import { fold } from "../../peer/page/text/fold";
@@ -29,6 +30,9 @@ test("markup is parsed, and what only looks like it stays text", () => {
     ["[a](https://a.example) ![b](https://a.example/b.png)", "a{a} !a{b}"],
     ["[a](javascript:alert(1)) [b](data:text/html,x) [c](//a.example) [d](file:///etc)"],
     ["# 1 <b>a</b> &amp; snake_case_name awww.cute :constructor:"],
+    ["***a*** **b *c*** (*it's so*), _d_!", "strong{em{a}} strong{b em{c}} (em{it's so}), em{d}!"],
+    ["~~10~~ **18:30** 这是**重点**啊", "s{10} strong{18:30} 这是strong{重点}啊"],
+    ["pa||ss||word", "paspoiler{||ss||}word"],
     ["+"],
     ["1."],
     ["||||"],
@@ -37,6 +41,51 @@ test("markup is parsed, and what only looks like it stays text", () => {
     expect.soft(parse(source).map(show).join(""), source).toBe(parsed);
   }
   expect(plainText("It was ||the butler||, **really**")).toBe("It was (spoiler), really");
+});
+
+const AS_TYPED = [
+  ...["24. December\n31. December", "007) Bond", "- 5 degrees", "- 5\n+ 3", "+ 44 7700", ">5 people", "> 5", "> -$5"],
+  ...["2 *3 + 4* 5", "rm *.txt *.*", "* * * * *", "http://192.168.001.010:80/a/../b", "https://Example.org:443?a=1"],
+  ...String.raw`2*3*4 2**3**4 长*宽*高 1:100:3 :100: fe80::a:b:1 *100*1# *21* \\nas\photos\_new ¯\_(ツ)_/¯ C:\*a*\.b`.split(
+    " ",
+  ),
+  ..."__init__.py __init__ /_a_/ ~/a~~b~~ *Xk9#q* **p4ssw0rd** *_a_ _a_b_ a`b`c x:smile:y *.* -_-_- ^_^".split(" "),
+];
+
+test("dates, sums, paths and passwords stay as typed", () => {
+  for (const typed of AS_TYPED.flatMap((it) => [it, `try ${it} now`])) expect.soft(plainText(typed)).toBe(typed);
+});
+
+/** All that a reader sees, with the spoilers opened. */
+function visible(piece: Piece): string {
+  if (typeof piece === "string") return piece;
+  if ("leaf" in piece) return (piece.language ?? "") + piece.text;
+  return (piece.marker ?? "") + piece.children.map(visible).join("");
+}
+
+test("generated text loses nothing but marks around words", () => {
+  let seed = 1;
+  const below = (bound: number) => (seed = (seed * 48_271) % 0x7fff_ffff) % bound;
+  const draw = (units: string[]) => Array.from({ length: 1 + below(14) }, () => units[below(units.length)]).join("");
+  const signs = [..."*_~`|\\/-+>.:#@!()[]&=07qé😄", "**", "~~", "||", "```", "word"];
+  const withoutMarks = (text: string) => text.replace(/[*_~`|>\s]/g, "");
+  const shown = (text: string) => parse(text).map(visible).join("");
+  const changed: string[] = [];
+  for (let round = 0; round < 10_000; round++) {
+    const text = draw([...signs, ..."    \n\n", "\n- ", "\n3. ", "\n> "]);
+    if (withoutMarks(shown(text)) !== withoutMarks(text)) changed.push(text);
+    const password = `K${draw(signs).replaceAll("😄", "")}9z`;
+    for (const typed of [password, `*${password}*`, `use ${password} or _${password}`])
+      if (shown(typed) !== typed) changed.push(typed);
+  }
+  expect(changed.slice(0, 10)).toEqual([]);
+});
+
+test("a notification hides the spoilers and no more", () => {
+  for (const line of readFileSync("tests/web/spoilers.txt", "utf8").trimEnd().split("\n")) {
+    const [typed, shown = typed] = line.replaceAll("¶", "\n").split(" => ");
+    expect.soft(plainText(typed).replace(/[`\n]/g, ""), typed).toBe(shown.replace(/[`\n]/g, ""));
+  }
 });
 
 test("a mention covers the name as it was typed", () => {
@@ -100,6 +149,10 @@ test("Markdown and emoji on the page", async ({ world }) => {
   await expect(links).toHaveText(["https://thief.example", "https://thief.example/x.png"]);
   await expect(links.first()).toHaveAttribute("href", "https://thief.example/");
   expect(requests.filter((url) => /emoji|thief|\.json/i.test(url))).toEqual([]);
+
+  await send(AS_TYPED.join("\n\n"));
+  for (const line of AS_TYPED.flatMap((it) => it.split("\n")))
+    await expect(message(page, "December")).toContainText(line);
 
   const box = page.getByRole("textbox", { name: "Message", exact: true });
   await box.fill("Hi !");

@@ -6,9 +6,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::notification::{Notification, single_line, without_spoilers};
+use crate::notification::{Notification, single_line};
 use crate::pool_event::{PoolEvent, Post};
 use crate::settings::{NotifyLevel, Settings};
+use crate::spoilers::without_spoilers;
 
 /// The wait for related events, such as a message's mention notice.
 const BATCH_DELAY: Duration = Duration::from_millis(300);

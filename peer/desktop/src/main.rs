@@ -24,6 +24,7 @@ mod notification;
 mod pool_event;
 mod server;
 mod settings;
+mod spoilers;
 mod supervisor;
 mod ui;
 

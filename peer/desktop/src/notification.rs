@@ -32,13 +32,6 @@ pub(crate) fn single_line(text: &str, chars_max: usize) -> String {
     line
 }
 
-/// Hides everything from the first `||` to the last. Which marks are pairs depends on the message's Markdown, which only
-/// the page parses.
-pub(crate) fn without_spoilers(text: &str) -> String {
-    let outside = text.split_once("||").and_then(|(before, rest)| Some((before, rest.rsplit_once("||")?.1)));
-    outside.map_or_else(|| text.to_owned(), |(before, after)| format!("{before}(spoiler){after}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -49,12 +42,6 @@ mod tests {
         let notification = Notification { title: text.into(), body: text.into() };
         assert_eq!(notification.safe_title(), r#"‹a href="x"›A &amp; B‹/a›"#);
         assert_eq!(notification.escaped_body(), r#"&lt;a href="x"&gt;A &amp;amp; B&lt;/a&gt;"#);
-    }
-
-    #[test]
-    fn a_mark_in_code_does_not_reveal_a_spoiler() {
-        assert_eq!(without_spoilers("a || b"), "a || b");
-        assert_eq!(without_spoilers("`a || b` ||c|| d"), "`a (spoiler) d");
     }
 
     #[test]

@@ -16,16 +16,17 @@ export const shortened = (text: string): string =>
 
 export const excerpt = (source: string): string => shortened(plainText(source));
 
-/** A link shows where it leads: a host in look-alike letters is spelled out. */
+/** A link shows where it leads: if its host is in look-alike letters or another notation, the address follows it. */
 function link(typed: string): JSX.Element {
   const url = safeUrl(typed);
   if (!url) return typed;
-  const isAsTyped = [url.origin, url.host].some((start) => `${typed}/`.startsWith(`${start}/`));
-  return (
+  const host = typed.replace(/^https?:\/\//i, "").replace(/(:\d+)?([/?#].*)?$/, "");
+  const anchor = (text: string) => (
     <a href={url.href} dir="ltr" target="_blank" rel="noopener noreferrer">
-      {isAsTyped ? typed : url.href}
+      {text}
     </a>
   );
+  return host.toLowerCase() === url.hostname ? anchor(typed) : [typed, " (", anchor(url.href), ")"];
 }
 
 function Spoiler(props: ParentProps) {
@@ -80,7 +81,8 @@ function render(piece: Piece, mentions: string[]): JSX.Element {
   // A label could name another site than the link's, so the address stands beside it.
   if (piece.href) return [children(), " (", link(piece.href), ")"];
   return (
-    <Dynamic component={piece.tag} start={piece.start} dir={piece.tag === "p" ? "auto" : undefined}>
+    <Dynamic component={piece.tag} dir={["p", "li"].includes(piece.tag) ? "auto" : undefined}>
+      {piece.marker}
       {children()}
     </Dynamic>
   );
