@@ -53,3 +53,10 @@ pub use same_host::is_from_this_machine;
 pub use sender::{FrameSender, SEND_BUFFER_BYTES_MAX};
 pub use servers::{Endpoint, IceServer, IceServerError, IceTransport};
 pub use settings::LinkConfig;
+
+/// The private parsers, for `tests/fuzz`.
+#[doc(hidden)]
+pub mod fuzzing {
+    pub use crate::connection::fuzzing::{HandshakeEnd, SessionEnd};
+    pub use crate::driver::mdns::find_address;
+}

@@ -101,6 +101,9 @@ mod votes;
 mod warnings;
 mod web;
 
+#[doc(hidden)]
+pub use backup::archive::restore_plaintext;
+
 use crate::api::{ApiError, ErrorCode, MotionText, Request};
 use crate::home::HomeFolder;
 use crate::local_client;

@@ -12,10 +12,12 @@
 //! `make test` runs the seeds, the past crashes and a fixed sequence of mutations. `make fuzz` runs coverage-guided
 //! libFuzzer. See `docs/internals/fuzzing.md`.
 
+mod backup;
 mod device;
 mod engine;
 mod formats;
 mod lan;
+mod link;
 mod live;
 mod node;
 mod script;
@@ -67,10 +69,16 @@ targets! {
     pictures: formats::fuzz_pictures, formats::picture_seeds;
     lan: lan::fuzz_datagrams, lan::seeds;
     sctp: sctp::fuzz_packets, sctp::seeds;
+    dtls_handshake: link::fuzz_handshake, link::handshake_seeds;
+    dtls_records: link::fuzz_records, link::record_seeds;
+    channels: link::fuzz_channels, link::channel_seeds;
+    mdns: link::fuzz_mdns, link::mdns_seeds;
     commits: trust::fuzz_commits, trust::commit_seeds;
     mls: trust::fuzz_mls, trust::mls_seeds;
     node_messages: engine::fuzz_node_messages, engine::message_seeds;
     log_records: engine::fuzz_log_records, engine::log_record_seeds;
+    node_backup: backup::fuzz_node_backup, backup::node_seeds;
+    device_backup: backup::fuzz_device_backup, backup::device_seeds;
 }
 
 #[cfg(test)]

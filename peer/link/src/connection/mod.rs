@@ -11,6 +11,7 @@
 mod channels;
 mod description;
 mod dtls;
+pub(crate) mod fuzzing;
 mod gather;
 mod ice;
 mod io;

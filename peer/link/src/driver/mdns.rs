@@ -76,7 +76,7 @@ fn encode_name(name: &str) -> Option<Vec<u8>> {
 }
 
 /// Returns the first address that a response gives for an encoded name, if a peer could have it.
-fn find_address(message: &[u8], wanted: &[u8]) -> Option<IpAddr> {
+pub fn find_address(message: &[u8], wanted: &[u8]) -> Option<IpAddr> {
     let header = message.first_chunk::<HEADER_BYTES>().filter(|header| header[2] & 0x80 != 0)?;
     let count = |at: usize| usize::from(u16::from_be_bytes([header[at], header[at + 1]]));
     let mut offset = HEADER_BYTES;

@@ -1,6 +1,6 @@
 //! Runs a connection in one task, with its sockets, streams, name lookups and timer.
 
-mod mdns;
+pub(crate) mod mdns;
 mod socket;
 mod task;
 pub(crate) mod turn_stream;

@@ -10,7 +10,9 @@
 //! Each field is a 4-byte big-endian length and that many bytes. The store is saved as rows, so a backup holds no
 //! deleted text and does not depend on the database's file format.
 
+use std::fs::File;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
+use std::path::Path;
 
 use age::secrecy::SecretString;
 use age::stream::{StreamReader, StreamWriter};
@@ -69,14 +71,27 @@ impl From<DecryptError> for ReadError {
     }
 }
 
+fn encrypt<W: Write>(to: W, passphrase: &str, work_factor: u8) -> io::Result<StreamWriter<W>> {
+    let mut recipient = scrypt::Recipient::new(SecretString::from(passphrase));
+    recipient.set_work_factor(work_factor);
+    let encryptor = Encryptor::with_recipients([&recipient as &dyn age::Recipient].into_iter());
+    encryptor.map_err(io::Error::other)?.wrap_output(to)
+}
+
+/// For `tests/fuzz`: encrypts any bytes into `file` at the lowest cost, and returns whether they unpack into `folder`.
+#[doc(hidden)]
+pub fn restore_plaintext(plaintext: &[u8], file: &Path, folder: &Path) -> io::Result<bool> {
+    let mut stream = encrypt(File::create(file)?, "fuzz", 1)?;
+    stream.write_all(plaintext)?;
+    stream.finish()?;
+    Ok(ArchiveReader::new(File::open(file)?, "fuzz").is_ok_and(|archive| super::unpack(archive, file, folder).is_ok()))
+}
+
 pub(super) struct ArchiveWriter<W: Write>(StreamWriter<BufWriter<W>>);
 
 impl<W: Write> ArchiveWriter<W> {
     pub(super) fn new(to: W, passphrase: &str) -> io::Result<ArchiveWriter<W>> {
-        let mut recipient = scrypt::Recipient::new(SecretString::from(passphrase));
-        recipient.set_work_factor(WORK_FACTOR);
-        let encryptor = Encryptor::with_recipients([&recipient as &dyn age::Recipient].into_iter());
-        let mut stream = encryptor.map_err(io::Error::other)?.wrap_output(BufWriter::new(to))?;
+        let mut stream = encrypt(BufWriter::new(to), passphrase, WORK_FACTOR)?;
         stream.write_all(&[MAGIC, VERSION].concat())?;
         Ok(ArchiveWriter(stream))
     }

@@ -1,6 +1,6 @@
 //! The `backup` and `restore` commands: a device's keys, login and history in one encrypted file.
 
-mod archive;
+pub(super) mod archive;
 mod passphrase;
 
 use std::fs::{self, File};
