@@ -251,6 +251,11 @@ test("mentions, whispers and pushes notify, as plain text @full-chromium", async
   await phone.grantPermissions(["notifications"]);
   await phone.addInitScript(() => {
     navigator.setAppBadge = async (count) => void (document.documentElement.dataset.badge = `${count}`);
+    // Takes turns with `notifications`: listing them while one is being shown can make Chromium drop it.
+    const show = Reflect.get(ServiceWorkerRegistration.prototype, "showNotification");
+    ServiceWorkerRegistration.prototype.showNotification = async function (...values) {
+      await navigator.locks.request("notifications", () => show.apply(this, values));
+    };
   });
   const page = await openPage(world, phone, url);
   await bob.run("device", "confirm", "--yes", await askToLink(page));

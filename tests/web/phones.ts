@@ -37,7 +37,8 @@ export async function sayByTouch(page: Page, text: string) {
 /** Returns the title and body of each system notification. */
 export const notifications = (page: Page) =>
   page.evaluate(async () => {
-    const all = await (await navigator.serviceWorker.ready).getNotifications();
+    const registration = await navigator.serviceWorker.ready;
+    const all = await navigator.locks.request("notifications", () => registration.getNotifications());
     return all.map(({ title, body }) => [title, body]);
   });
 
