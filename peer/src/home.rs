@@ -28,6 +28,7 @@
 //!     warnings.json, .lock   warnings that nobody has read
 //!     own-devices.json       the account's devices that need no warning
 //!     web.lock, .url, .html  the web server's lock, and the login URL for the next browser, 0600
+//!     web.unsent/POOL/       the web page's drafts, and its unsent messages and files
 //! ```
 //!
 //! Files are replaced atomically by writing a temporary file and renaming it. A home that other users could modify is

@@ -114,6 +114,7 @@ test("every kind of talk goes both ways between the page and a command line", as
     await act(page, "the stone", "Reply in a whisper");
     await box.fill("The flat one?");
     await page.reload();
+    await expect(box).toHaveValue("The flat one?");
     await expect(box).toHaveAccessibleDescription(/Replying in a whisper to bob/);
     await expect(message(page, "the stone")).toBeVisible();
     expect(await spoken.textContent(), "the history is not spoken").toBe("");

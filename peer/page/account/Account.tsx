@@ -38,7 +38,8 @@ export function Account() {
     const question = account().guest
       ? t("A guest can't log in again: you will need a new invite.")
       : t("The pool closes on this device until you log in again.");
-    if (!(await confirm(`${await leavingWarning(device)} ${question}`.trim(), t("Log out")))) return;
+    const unsent = t("Drafts and unsent files are removed.");
+    if (!(await confirm(`${await leavingWarning(device)} ${question} ${unsent}`.trim(), t("Log out")))) return;
     await attempt(device.ask("log_out", {}).then(() => go("talk")));
     await refresh();
   }

@@ -22,7 +22,24 @@ export type HeldFile = {
   blob?(): Promise<Blob>;
 };
 
+/** A register of unsent input. Without a value it is a tombstone. */
+export type UnsentEntry = { id: string; version: number; value: string | null };
+/** The version of a tombstone that no write replaces. */
+export const FINAL_VERSION = 2 ** 52;
+
+/** Where a device keeps what has not been sent. */
+export interface UnsentStorage {
+  /** Atomically stores the changes whose version is higher than the stored one. Returns the entries that have a value. */
+  merge(pool: string, changes: UnsentEntry[]): Promise<UnsentEntry[]>;
+  /** Stores a part of an entry's bytes, for as long as the entry has a value. */
+  write(pool: string, id: string, part: number, bytes: Blob): Promise<unknown>;
+  read(pool: string, id: string, part: number): Promise<Blob | undefined>;
+  /** Removes everything, after a logout. */
+  clear(): Promise<unknown>;
+}
+
 export interface Device {
+  unsent: UnsentStorage;
   /** Rejects with an `ApiError`. */
   ask<Kind extends keyof Calls>(kind: Kind, fields: Calls[Kind][0], options?: Options): Promise<Calls[Kind][1]>;
   /** Offers to the open pool, or whispers `to` somebody. Says `hashing` meanwhile; aborted, it leaves nothing behind. */

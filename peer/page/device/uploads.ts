@@ -1,4 +1,4 @@
-// Files between the browser and the program on this machine: peer/src/web/files.rs has the other side.
+// Files between the browser and the program on this machine: peer/src/web/files.rs and unsent.rs have the other side.
 
 import { ApiError, type ServedFile, type UploadLine, type UploadRequest } from "../api";
 import type { Device } from ".";
@@ -19,7 +19,7 @@ async function* lines(response: Response): AsyncGenerator<UploadLine> {
 export function fileWays(
   ask: Device["ask"],
   request: (path: string, init?: RequestInit) => Promise<Response>,
-): Pick<Device, "offer" | "files"> {
+): Pick<Device, "offer" | "files" | "unsent"> {
   async function post(path: string, init?: RequestInit) {
     const response = await request(path, { method: "POST", ...init });
     if (response.ok) return response;
@@ -37,6 +37,14 @@ export function fileWays(
   }
 
   return {
+    unsent: {
+      merge: async (pool, changes) => (await post(`/unsent/${pool}`, { body: JSON.stringify(changes) })).json(),
+      write: (pool, id, part, body) => post(`/unsent/${pool}/${id}/${part}`, { method: "PUT", body }),
+      read: (pool, id, part) =>
+        post(`/unsent/${pool}/${id}/${part}`).then((it) => (it.status === 204 ? undefined : it.blob())),
+      clear: () => post("/unsent", { method: "DELETE" }),
+    },
+
     async offer(picked, { to, preview, onEvent, signal: cancelled } = {}) {
       const ended = new AbortController();
       const signal = cancelled ? AbortSignal.any([cancelled, ended.signal]) : ended.signal;

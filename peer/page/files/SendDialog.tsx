@@ -1,12 +1,12 @@
 // Shows files before they are sent: their pictures, a caption, and what happens to their location data.
 
-import { For, type JSX, Show, createResource, createSignal, onCleanup } from "solid-js";
+import { For, type JSX, Show, createResource, createSignal, onCleanup, untrack } from "solid-js";
 import { usePool } from "../context";
 import type { Picked } from "../device";
 import { bytes, someOf, t, tn } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
-import { cameraFiles, hasCameraPaths, isPictureName } from "./media";
+import { cameraFiles, hasCameraPaths, isPictureName, isVoiceNote } from "./media";
 import { withoutMetadata } from "./metadata";
 import { createObjectUrls } from "./objectUrls";
 import { ICONS, Name, plain } from "./parts";
@@ -17,15 +17,23 @@ const CAPTION_CHARS_MAX = 1_000;
 const SHOWN_MAX = 12;
 const NAMED_MAX = 3;
 
-export type Reviewed = { picked: Picked[]; caption: string };
-
-type Props = { picked: Picked[]; to?: string; onSend(reviewed: Reviewed): void; onPickCopies(): void; onClose(): void };
+type Props = {
+  picked: Picked[];
+  to?: string;
+  caption: string;
+  onCaption(caption: string): void;
+  onRemove(name: string): void;
+  onSend(picked: Picked[]): void;
+  onPickCopies(): void;
+  onDiscard(): void;
+  onClose(): void;
+};
 
 export function SendDialog(props: Props): JSX.Element {
   const pool = usePool();
   const objectUrl = createObjectUrls();
   const [picked, setPicked] = createSignal(props.picked);
-  const [caption, setCaption] = createSignal("");
+  const [caption, setCaption] = createSignal(props.caption);
   const [strips, setStrips] = createSignal(true);
   const tops = () => picked().filter((it) => it.path.length === 1);
   const isInPlace = () => picked().some((it) => it.place);
@@ -46,14 +54,15 @@ export function SendDialog(props: Props): JSX.Element {
   const maySend = () => excess() <= 0 && !(strips() && cleaned.loading);
 
   function remove({ path: [top] }: Picked) {
-    if (!setPicked(picked().filter((it) => it.path[0] !== top)).length) props.onClose();
+    if (!setPicked(picked().filter((it) => it.path[0] !== top)).length) props.onDiscard();
+    else props.onRemove(top);
   }
 
   function send(event: Event) {
     event.preventDefault();
     if (!maySend()) return;
     const clean = (it: Picked) => ({ ...it, file: cleaned()!.get(it.file) ?? it.file });
-    props.onSend({ picked: strips() ? picked().map(clean) : picked(), caption: caption().trim() });
+    props.onSend(strips() ? picked().map(clean) : picked());
   }
 
   function pressed(event: KeyboardEvent) {
@@ -95,6 +104,9 @@ export function SendDialog(props: Props): JSX.Element {
         <Show when={tops().length > SHOWN_MAX}>
           <p class="muted small">{t("And {count} more", { count: tops().length - SHOWN_MAX })}</p>
         </Show>
+        <Show when={picked().find((it) => isVoiceNote(it.path[0]))?.file} keyed>
+          {(file) => <audio controls src={objectUrl(file)} aria-label={t("Your recording")} />}
+        </Show>
         <textarea
           autofocus={matchMedia("(pointer: fine)").matches}
           rows="2"
@@ -102,7 +114,8 @@ export function SendDialog(props: Props): JSX.Element {
           aria-label={t("Caption")}
           aria-invalid={excess() > 0}
           placeholder={t("Add a caption")}
-          onInput={(event) => setCaption(event.target.value)}
+          value={untrack(caption)}
+          onInput={(event) => props.onCaption(setCaption(event.target.value))}
           onKeyDown={pressed}
         />
         <Show when={cameraFiles(picked()).length > unchanged().length}>
@@ -145,6 +158,9 @@ export function SendDialog(props: Props): JSX.Element {
           <span class="grow small" classList={{ bad: excess() > 0, muted: excess() <= 0 }} aria-live="polite">
             {excess() > 0 ? tn(excess(), "{count} character too many", "{count} characters too many") : size()}
           </span>
+          <button type="button" onClick={() => props.onDiscard()}>
+            {t("Discard")}
+          </button>
           <button class="primary" disabled={!maySend()}>
             {t("Share")}
           </button>

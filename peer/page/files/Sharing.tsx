@@ -19,12 +19,15 @@ import { bytes, t, tx } from "../i18n";
 import { route } from "../shell/route";
 import { Icon } from "../ui/Icon";
 import { lazyDialog } from "../ui/lazyDialog";
+import type { Attachment } from "../unsent/attachments";
+import { useUnsent } from "../unsent/Unsent";
 import { cameraFiles, hasCameraPaths, playableType } from "./media";
 import { ICONS, Name } from "./parts";
-import { type Selection, chosen, dropped, listed } from "./picking";
+import { type Selection, chosen, dropped, listed, withDistinctNames } from "./picking";
 import { PreviewsContext, createPreviews } from "./previews";
 import { makeThumbnails } from "./thumbnails";
 import { TransfersContext, createTransfers } from "./transfers";
+import { UnsentCard } from "./UnsentCard";
 import "./files.css";
 import "./media.css";
 
@@ -34,8 +37,10 @@ const SendDialog = lazyDialog(async () => (await import("./SendDialog")).SendDia
 export interface Shares {
   pick(to?: string): void;
   pickFolder(to?: string): void;
-  /** Asks for a caption first if there are photos or videos. */
-  share(picked: Picked[], to?: string): void;
+  /** Takes what another app has shared, and returns whether it is stored. Photos and videos get a caption first. */
+  receive(files: File[], origin: string): Promise<boolean>;
+  /** Offers an attachment that is stored. */
+  offer(id: string, picked: Picked[]): void;
   /** Asks for a caption first, whatever the files are. */
   review(files: File[], to?: string): void;
   /** Says whom dropped files are for, until the calling component goes. The last to call has the word. */
@@ -47,6 +52,8 @@ export const useSharing = () => useContext(SharesContext)!;
 
 type Step = { doing: string; counts?: Events["hashing"] };
 type Job = { name: string; step: Accessor<Step>; cancel(): void };
+/** `replaces` is an attachment whose files were picked again. */
+type Intent = { to?: string; needsReview?: boolean; origin?: string; replaces?: Attachment };
 
 /** Whether files are being dragged over the window. */
 function watchDrops(onDrop: (data: DataTransfer) => void): Accessor<boolean> {
@@ -104,65 +111,101 @@ export function Sharing(props: ParentProps) {
   const [aims, setAims] = createSignal<Accessor<string | undefined>[]>([]);
   const aimed = () => aims().at(-1)?.();
   let queue: Promise<unknown> = Promise.resolve();
-  onCleanup(() => jobs().forEach((job) => job.cancel()));
+  const { attachments, busy } = useUnsent();
+  const gone = new AbortController();
+  onCleanup(() => gone.abort());
 
-  /** Selections that wait for the dialog, which shows the first. */
-  const [waiting, setWaiting] = createSignal<{ picked: Picked[]; to?: string }[]>([]);
-  const review = (picked: Picked[], to?: string) => setWaiting((all) => [...all, { picked, to }]);
-  const reviewNext = () => setWaiting((all) => all.slice(1));
+  /** Attachments that wait for the dialog, which shows the first. */
+  const [waiting, setWaiting] = createSignal<{ id: string; picked: Picked[]; to?: string; release(): void }[]>([]);
+  function review(id: string, picked: Picked[]) {
+    const stored = attachments.get(id);
+    if (stored) setWaiting([...waiting(), { id, picked, to: stored.to, release: busy.hold(id) }]);
+  }
+  const reviewNext = () => (waiting()[0]?.release(), setWaiting((all) => all.slice(1)));
 
-  /** `caption` is given once the dialog has shown the files. */
-  function offer({ name, list }: Selection, to?: string, caption?: string) {
-    const [step, setStep] = createSignal<Step>({ doing: t("Waiting for its turn") });
+  function startJob(name: string, doing: string, onCancel?: () => void) {
+    const [step, setStep] = createSignal<Step>({ doing });
     const stop = new AbortController();
     const forget = () => setJobs((all) => all.filter((it) => it !== job));
-    const job: Job = { name, step, cancel: () => (stop.abort(), forget()) };
+    const job: Job = { name, step, cancel: () => (stop.abort(), forget(), onCancel?.()) };
+    setJobs((all) => [...all, job]);
+    return { setStep, forget, signal: AbortSignal.any([stop.signal, gone.signal]) };
+  }
+
+  /** Stores a selection, then reviews or offers it. Returns whether it is stored. */
+  async function accept({ name, list }: Selection, { to, needsReview, origin, replaces }: Intent) {
+    const { signal, forget } = startJob(name, t("Looking for files"));
+    const picked = withDistinctNames((await attempt(list(signal))) ?? []);
+    forget();
+    if (!picked.length || signal.aborted) return false;
+    needsReview ||= !!replaces || cameraFiles(picked).length > 0 || hasCameraPaths(picked);
+    const id = attachments.add({ name, to, caption: replaces?.caption ?? "" }, picked, needsReview || !!origin, origin);
+    if (replaces) attachments.remove(replaces.id);
+    (needsReview ? review : offer)(id, picked);
+    return attachments.copied(id);
+  }
+
+  function offer(id: string, picked: Picked[]) {
+    const stored = attachments.get(id);
+    if (!stored) return;
+    const [{ name }, { to }, caption, release] = [listed(picked), stored, stored.caption.trim(), busy.hold(id)];
+    const { setStep, signal, forget } = startJob(name, t("Waiting for its turn"), () => attachments.remove(id));
     function onEvent(event: Event) {
       if (event.event === "copying") setStep({ doing: t("Copying"), counts: event });
       if (event.event === "hashing") setStep({ doing: t("Preparing"), counts: event });
       if (event.event === "warning") notify(event.text);
     }
     async function run() {
-      if (stop.signal.aborted) return;
-      setStep({ doing: t("Looking for files") });
-      const picked = await list(stop.signal);
-      const photos = cameraFiles(picked);
-      if (photos.length && caption === undefined) return void review(picked, to);
-      const thumbnails = await makeThumbnails(photos.filter((it) => !playableType(it.name)));
-      const preview = caption || thumbnails.length ? { caption: caption ?? "", thumbnails } : undefined;
-      await device.offer(picked, { to, preview, onEvent, signal: stop.signal });
+      if (signal.aborted) return;
+      setStep({ doing: t("Preparing") });
+      await attachments.copied(id);
+      const thumbnails = await makeThumbnails(cameraFiles(picked).filter((it) => !playableType(it.name)));
+      const preview = caption || thumbnails.length ? { caption, thumbnails } : undefined;
+      if (signal.aborted || !(await attachments.claim(id, picked))) return;
+      await device.offer(picked, { to, preview, onEvent, signal });
+      attachments.remove(id);
       // The conversation shows the card itself.
       if (route() === "talk") return;
       notify(to ? t("Shared with {name}: {name2}.", { name: to, name2: name }) : t("Shared: {name}.", { name }));
     }
-    setJobs((all) => [...all, job]);
-    queue = queue.then(() => attempt(run())).then(forget);
+    const failed = ({ message }: Error) => signal.aborted || attachments.change(id, { failure: message });
+    queue = queue.then(run).catch(failed).then(forget).then(release);
   }
+
+  async function resume(stored: Attachment) {
+    const picked = await attachments.files(stored.id);
+    if (picked) return review(stored.id, picked);
+    notify(t("No copy of these files was kept. Pick them again."));
+    pickWith(stored.isFolder ? folder : files, { to: stored.to, replaces: stored });
+  }
+  const unlessBusy = async (id: string, act: () => unknown) =>
+    (await busy.isAnywhere(id)) ? notify(t("Another window is working on this.")) : act();
+  const unsent = () => attachments.all().filter((it) => !busy.isHere(it.id));
 
   const isDragging = watchDrops((data) => {
     const selection = dropped(data);
-    if (selection) offer(selection, aimed());
+    if (selection) void accept(selection, { to: aimed() });
   });
 
   let files!: HTMLInputElement;
   let folder!: HTMLInputElement;
-  let pickedFor: string | undefined;
-  const pickPaths = createPathPicker((picked, to) => shares.share(picked, to ?? aimed()));
+  let intent: Intent | undefined;
+  const pickWith = (input: HTMLInputElement, given: Intent) => ((intent = given), input.click());
+  const pickPaths = createPathPicker((picked, to) => void accept(listed(picked), { to: to ?? aimed() }));
   const shares: Shares = {
-    pick: (to) => (pickPaths ? void pickPaths(false, to) : ((pickedFor = to), files.click())),
-    pickFolder: (to) => (pickPaths ? void pickPaths(true, to) : ((pickedFor = to), folder.click())),
-    share: (picked, to) =>
-      picked.length > 0 &&
-      (cameraFiles(picked).length || hasCameraPaths(picked) ? review(picked, to) : offer(listed(picked), to)),
-    review: (files, to) => review(chosen(files), to),
+    pick: (to) => (pickPaths ? void pickPaths(false, to) : pickWith(files, { to: to ?? aimed() })),
+    pickFolder: (to) => (pickPaths ? void pickPaths(true, to) : pickWith(folder, { to: to ?? aimed() })),
+    receive: (files, origin) => accept(listed(chosen(files)), { origin }),
+    review: (files, to) => void accept(listed(chosen(files)), { to, needsReview: true }),
+    offer,
     aim(to) {
       setAims((all) => [...all, to]);
       onCleanup(() => setAims((all) => all.filter((it) => it !== to)));
     },
   };
   function take(input: HTMLInputElement) {
-    shares.share(chosen(input.files!), pickedFor ?? aimed());
-    [input.value, pickedFor] = ["", undefined];
+    void accept(listed(chosen(input.files!)), intent ?? { to: aimed() });
+    [input.value, intent] = ["", undefined];
   }
 
   return (
@@ -178,18 +221,31 @@ export function Sharing(props: ParentProps) {
         aria-label={t("Share a folder")}
         onChange={() => take(folder)}
       />
-      <Show when={jobs().length > 0}>
+      <Show when={jobs().length + unsent().length > 0}>
         <section class="files-jobs stack" aria-label={t("Being shared")}>
           <For each={jobs()}>{(job) => <JobCard job={job} />}</For>
+          <For each={unsent()}>
+            {(it) => (
+              <UnsentCard
+                of={it}
+                onContinue={() => attempt(unlessBusy(it.id, () => resume(it)))}
+                onDiscard={() => attempt(unlessBusy(it.id, () => attachments.remove(it.id)))}
+              />
+            )}
+          </For>
         </section>
       </Show>
       <Show when={waiting()[0]} keyed>
-        {({ picked, to }) => (
+        {({ id, picked, to }) => (
           <SendDialog
             picked={picked}
             to={to}
-            onSend={(it) => (reviewNext(), offer(listed(it.picked), to, it.caption))}
-            onPickCopies={() => (reviewNext(), (pickedFor = to), files.click())}
+            caption={attachments.get(id)?.caption ?? ""}
+            onCaption={(caption) => attachments.change(id, { caption })}
+            onRemove={(name) => attachments.change(id, { removed: [...(attachments.get(id)?.removed ?? []), name] })}
+            onSend={(reviewed) => (offer(id, reviewed), reviewNext())}
+            onPickCopies={() => (reviewNext(), pickWith(files, { to, replaces: attachments.get(id) }))}
+            onDiscard={() => (attachments.remove(id), reviewNext())}
             onClose={reviewNext}
           />
         )}

@@ -1,13 +1,17 @@
-// Records a voice note, plays it back, and shares it as a sound file.
+// Records a voice note, plays it back, and shares it as a sound file. Closing the dialog keeps what was recorded.
 
 import { type JSX, Match, Switch, createSignal, onCleanup } from "solid-js";
 import { t } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
+import type { Recording } from "../unsent/attachments";
+import { useUnsent } from "../unsent/Unsent";
 import { createObjectUrls } from "./objectUrls";
 import { useSharing } from "./Sharing";
 
 const SECONDS_MAX = 600;
+/** How much a crash can lose. */
+const CHUNK_MS = 1_000;
 const BITS_PER_SECOND = 32_000;
 /** Media types with their extensions, the preferred first. */
 const FORMATS = [
@@ -35,7 +39,10 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
   const [note, setNote] = createSignal<File>();
   const [failure, setFailure] = createSignal<string>();
   const stopped = new AbortController();
-  onCleanup(() => stopped.abort());
+  const { attachments, busy } = useUnsent();
+  let recording: Recording;
+  let release = () => {};
+  onCleanup(() => (stopped.abort(), release()));
   let sendsAtOnce = false;
 
   async function record() {
@@ -47,18 +54,24 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
       // The dialog may have closed while the browser asked for permission.
       if (stopped.signal.aborted) return;
       const recorder = new MediaRecorder(stream, { mimeType: format[0], audioBitsPerSecond: BITS_PER_SECOND });
-      const recorded = new Promise<BlobEvent>((resolve) => (recorder.ondataavailable = resolve));
+      const recorded = new Promise((resolve) => (recorder.onstop = resolve));
+      recorder.ondataavailable = ({ data }) => data.size && recording.append(data);
       stopped.signal.onabort = () => recorder.stop();
-      recorder.start();
+      recorder.start(CHUNK_MS);
+      recording = attachments.record(fileName(format[1]), format[0], props.to);
+      release = busy.hold(recording.id);
       const began = performance.now();
       setSeconds(0);
       timer = setInterval(
         () => setSeconds(Math.floor((performance.now() - began) / 1000)) >= SECONDS_MAX && stopped.abort(),
         250,
       );
-      const { data } = await recorded;
-      if (!data.size) throw new Error(t("nothing was recorded"));
-      const file = new File([data], fileName(format[1]), { type: format[0] });
+      await recorded;
+      const file = recording.file();
+      if (!file.size) {
+        attachments.remove(recording.id);
+        throw new Error(t("nothing was recorded"));
+      }
       if (sendsAtOnce) send(file);
       else setNote(file);
     } finally {
@@ -69,7 +82,7 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
   record().catch((error) => setFailure(explain(error)));
 
   function send(file: File) {
-    sharing.share([{ path: [file.name], file }], props.to);
+    sharing.offer(recording.id, [{ path: [file.name], file }]);
     props.onClose();
   }
   function stopAndSend() {
@@ -97,7 +110,7 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
                 <button ref={focus} class="primary" onClick={() => send(file)}>
                   {t("Send voice note")}
                 </button>
-                <button onClick={() => props.onClose()}>{t("Discard")}</button>
+                <button onClick={() => (attachments.remove(recording.id), props.onClose())}>{t("Discard")}</button>
               </div>
             </div>
           )}

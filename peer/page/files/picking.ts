@@ -3,6 +3,7 @@
 import { ApiError } from "../api";
 import type { Picked } from "../device";
 import { t, tn } from "../i18n";
+import { caseless } from "../text/fold";
 import { Exclusions, withoutExcluded } from "./exclusions";
 
 /** As `FILES_PER_OFFER_MAX`: nobody waits for the walk of a whole disk to hear that it is too much. */
@@ -14,8 +15,22 @@ export type Selection = { name: string; list(signal: AbortSignal): Promise<Picke
 
 const nameOf = (tops: string[]) => (tops.length === 1 ? tops[0] : tn(tops.length, "{count} item", "{count} items"));
 
+/** Numbers the repeated names of files: a gallery may call every photo `image.jpg`. */
+export function withDistinctNames(picked: Picked[]): Picked[] {
+  const taken = new Set(picked.flatMap(({ path, file }) => (file ? [] : caseless(path[0]))));
+  return picked.map((item) => {
+    const { path, file } = item;
+    if (!file || path.length > 1) return item;
+    let name = path[0];
+    for (let number = 2; taken.has(caseless(name)); number++) name = path[0].replace(/(\.[^.]*)?$/, ` (${number})$1`);
+    taken.add(caseless(name));
+    // A thumbnail takes its name from the file.
+    return name === path[0] ? item : { path: [name], file: new File([file], name, file) };
+  });
+}
+
 export const listed = (picked: Picked[]): Selection => ({
-  name: nameOf([...new Set(picked.map(({ path }) => path[0]))]),
+  name: nameOf(picked.flatMap(({ path }) => (path.length === 1 ? path : []))),
   list: () => withoutExcluded(picked),
 });
 

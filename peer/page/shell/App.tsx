@@ -1,6 +1,6 @@
 // The `App` context: what the device knows of itself, toasts and questions.
 
-import { Show, createSignal } from "solid-js";
+import { Show, createEffect, createSignal } from "solid-js";
 import { ApiError, type HomeView } from "../api";
 import { AppContext, type App as Context } from "../context";
 import { DesktopLinks } from "../desktop/Links";
@@ -8,6 +8,7 @@ import type { Device } from "../device";
 import { t } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
+import { clearJournal } from "../unsent/store";
 import { Welcome } from "../welcome/Welcome";
 import { unlessSame } from "./follow";
 import { Frame } from "./Frame";
@@ -39,6 +40,13 @@ export function App(props: { device: Device; home: HomeView }) {
   };
 
   if (props.device.homeWhileStarting) void app.refresh();
+  // Logging out removes unsent input. A command may have logged out while no page was open.
+  createEffect((mayHaveInput) => {
+    if (home().account || !mayHaveInput) return !!home().account;
+    clearJournal();
+    void app.attempt(props.device.unsent.clear());
+    return false;
+  }, !props.home.tab);
 
   return (
     <AppContext.Provider value={app}>

@@ -2,28 +2,17 @@
 
 import { For, type JSX, Show, createSignal } from "solid-js";
 import { useApp, usePool } from "../context";
-import type { Picked } from "../device";
 import { Name } from "../files/parts";
+import { chosen, withDistinctNames } from "../files/picking";
 import { useSharing } from "../files/Sharing";
 import { bytes, t, tn } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Form } from "../ui/Form";
-import { type IncomingShare, incomingShare, setIncomingShare } from "./host";
+import { useUnsent } from "../unsent/Unsent";
+import { type IncomingShare, incomingShare } from "./host";
 import { go } from "./route";
 
 const LISTED_FILES_MAX = 8;
-
-/** Numbers repeated names: a gallery may call every photo `image.jpg`. */
-function withDistinctNames(files: File[]): Picked[] {
-  const taken = new Set<string>();
-  return files.map((file) => {
-    let name = file.name;
-    for (let number = 2; taken.has(name); number++) name = file.name.replace(/(\.[^.]*)?$/, ` (${number})$1`);
-    taken.add(name);
-    // A thumbnail takes its name from the file.
-    return { path: [name], file: new File([file], name, { type: file.type, lastModified: file.lastModified }) };
-  });
-}
 
 type Props = { onPool(id: string): void };
 
@@ -34,14 +23,21 @@ export const ShareDialog = (props: Props): JSX.Element => (
 );
 
 function Confirmation({ share, onPool }: Props & { share: IncomingShare }) {
-  const [{ device, home, attempt }, pool, sharing] = [useApp(), usePool(), useSharing()];
+  const [{ home, attempt, notify }, pool, sharing] = [useApp(), usePool(), useSharing()];
   const [text, setText] = createSignal(share.text);
-  const picked = withDistinctNames(share.files);
-  const close = () => (setIncomingShare(), void attempt(share.discard()));
+  const picked = withDistinctNames(chosen(share.files));
+  const { store, outbox } = useUnsent();
+  const discard = () => void attempt(share.discard());
+  function close() {
+    if (share.failure) return discard();
+    notify(t("It is kept, and shown again at the next start."));
+    void attempt(share.postpone());
+  }
   async function send() {
-    if (text().trim()) await device.ask("say", { text: text() });
-    sharing.share(picked);
-    close();
+    await store.loaded;
+    if (text().trim()) outbox.post({ mode: { kind: "say" }, text: text() }, share.id);
+    const isStored = picked.length ? await sharing.receive(share.files, share.id) : await store.sync();
+    await (isStored ? share.discard() : share.postpone());
     go("talk");
   }
   return (
@@ -69,7 +65,12 @@ function Confirmation({ share, onPool }: Props & { share: IncomingShare }) {
           </label>
           <label class="field">
             {t("Text")}
-            <textarea rows="3" dir="auto" value={share.text} onInput={(event) => setText(event.target.value)} />
+            <textarea
+              rows="3"
+              dir="auto"
+              value={share.text}
+              onInput={(event) => share.edit(setText(event.target.value))}
+            />
           </label>
           <For each={picked.slice(0, LISTED_FILES_MAX)}>
             {({ path, file }) => (
@@ -84,6 +85,7 @@ function Confirmation({ share, onPool }: Props & { share: IncomingShare }) {
             </p>
           </Show>
         </Form>
+        <button onClick={discard}>{t("Discard")}</button>
       </Show>
     </Dialog>
   );

@@ -3,7 +3,17 @@
 import { createSignal } from "solid-js";
 
 /** Text and files that another app has shared with this one. */
-export type IncomingShare = { text: string; files: File[]; failure?: string; discard(): Promise<void> };
+export type IncomingShare = {
+  id: string;
+  text: string;
+  files: File[];
+  failure?: string;
+  /** Stores the text as the user has changed it. */
+  edit(text: string): void;
+  /** Leaves it for the next start. */
+  postpone(): Promise<void>;
+  discard(): Promise<void>;
+};
 
 export type OtherTab = {
   /** The other tab has received this tab's invite. */

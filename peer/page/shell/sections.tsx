@@ -15,6 +15,7 @@ import { Settings } from "../pools/Settings";
 import { Conversation } from "../talk/Conversation";
 import { Saved } from "../talk/Saved";
 import { Votes } from "../talk/Votes";
+import { Unsent } from "../unsent/Unsent";
 import { Preferences } from "./Preferences";
 
 /** It is at `#/` and its name in lower case. One that `stays` is hidden, not unmounted, while another is shown. */
@@ -61,12 +62,14 @@ export const DEVICE_SECTIONS: Section[] = [
 
 /** What is there for as long as a pool is open, around and above whichever section is shown. */
 export const AroundPool = (props: ParentProps) => (
-  <Sharing>
-    <Stage>
-      <LiveBar />
-      {props.children}
-    </Stage>
-  </Sharing>
+  <Unsent>
+    <Sharing>
+      <Stage>
+        <LiveBar />
+        {props.children}
+      </Stage>
+    </Sharing>
+  </Unsent>
 );
 
 export const sectionAt = (path: string) =>

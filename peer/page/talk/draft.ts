@@ -1,71 +1,74 @@
-// What is being written, to whom, and what is on its way. All of it outlives a reload.
+// What is being written, to whom, and what is on its way. All of it outlives the page.
 //
 // Every audience has a text of its own: words typed as a whisper never turn up in a message to everybody.
 
-import { batch, createComputed, on } from "solid-js";
+import { batch, createComputed, createMemo, createSignal, on } from "solid-js";
 import type { MessageView } from "../api";
-import { useApp } from "../context";
-import { t } from "../i18n";
+import { ifAllowed } from "../ui/remembered";
+import { type Hush, INTERRUPTED, type Letter, type Mode } from "../unsent/outbox";
+import { useUnsent } from "../unsent/Unsent";
 import type { People } from "./people";
-import { createStored } from "./stored";
-import { unmatchedMentionsWarning } from "./unmatched";
+import { createStored, storageKey } from "./stored";
 
-/** `to` is a login name or `name/device`, and not known of somebody who has left. */
-type Hush = { name: string; to?: string };
-export type Mode = { hush?: Hush } & (
-  | { kind: "say" }
-  | { kind: "whisper"; hush: Required<Hush> }
-  | { kind: "announce"; propose: boolean }
-  | { kind: "reply"; message: string }
-  | { kind: "edit"; message: string; back: Mode }
-);
-export type Letter = { mode: Mode; text: string; failure?: string };
+export type { Letter, Mode };
 export type Draft = ReturnType<typeof createDraft>;
 
 const SAY: Mode = { kind: "say" };
 const whisperTo = (to: string): Mode => ({ kind: "whisper", hush: { name: to, to } });
-const audience = (mode: Mode) => (mode.kind === "edit" ? "edit" : mode.hush ? `to ${mode.hush.name}` : "all");
+const audience = (mode: Mode) =>
+  mode.kind === "edit" ? `edit ${mode.message}` : mode.hush ? `to ${mode.hush.name}` : "all";
+
+/** Takes a value that earlier releases kept in sessionStorage, and that a reload after an update finds there. */
+function takeFormer<T>(name: string): T | null {
+  const value = ifAllowed(() => JSON.parse(sessionStorage.getItem(storageKey(name))!));
+  ifAllowed(() => sessionStorage.removeItem(storageKey(name)));
+  return value;
+}
 
 /** While `partner` names somebody, leaving a mode leads back to a whisper, never to the whole pool. */
 export function createDraft(people: People, partner: () => string | undefined) {
-  const { device, notify } = useApp();
-  const [mode, setMode] = createStored<Mode>("sessionStorage", "mode", SAY);
-  const [texts, setTexts] = createStored<Record<string, string | undefined>>("sessionStorage", "texts", {});
-  const [outbox, setOutbox] = createStored<Letter[]>("sessionStorage", "outbox", []);
-  setOutbox((all) =>
-    all.map((it) => ({ failure: t("the page was closed meanwhile; see whether it is there"), ...it })),
-  );
+  const { store, outbox } = useUnsent();
+  const drafts = store.table<{ mode: Mode; text: string; at_ms: number }>("draft");
+  const [chosen, choose] = createStored<Mode | null>("sessionStorage", "mode", null);
+  const mode = createMemo(() => chosen() ?? SAY);
 
-  const text = () => texts()[audience(mode())] ?? "";
-  const setText = (typed: string) => setTexts({ ...texts(), [audience(mode())]: typed || undefined });
-  const discard = (letter: Letter) => setOutbox((all) => all.filter((it) => it !== letter));
+  // A window shows the drafts that it finds at its start, but writes under ids of its own, so it overwrites no other's.
+  const [found, setFound] = createSignal<string[]>([]);
+  const ownIds = new Map<string, string>();
+  const shown = (to: string) => {
+    const ids = [...found(), ownIds.get(to)];
+    return drafts.all().filter((it) => audience(it.mode) === to && ids.includes(it.id));
+  };
+  const text = () =>
+    shown(audience(mode()))
+      .map((it) => it.text)
+      .join("\n");
+  const write = (mode: Mode, text: string) =>
+    batch(() => {
+      const to = audience(mode);
+      const id = ownIds.get(to) ?? drafts.newId();
+      ownIds.set(to, id);
+      if (text) drafts.put(id, { mode, text, at_ms: Date.now() });
+      for (const it of shown(to)) if (!text || it.id !== id) drafts.release(it.id);
+    });
+  const setText = (typed: string) => (choose(mode()), write(mode(), typed));
+  const setMode = (next: Mode) => (choose(next), write(next, text()));
+
+  void store.loaded.then(() => {
+    setFound(drafts.all().map((it) => it.id));
+    const newest = drafts.all().sort((a, b) => b.at_ms - a.at_ms)[0];
+    if (!chosen() && newest) choose(newest.mode);
+  });
+  for (const [to, text] of Object.entries(takeFormer<Record<string, string>>("texts") ?? {})) {
+    if (to === audience(mode()) || (to === "edit" && mode().kind === "edit")) write(mode(), text);
+    else if (to !== "edit") write(to === "all" ? SAY : whisperTo(to.slice("to ".length)), text);
+  }
+  for (const letter of takeFormer<Letter[]>("outbox") ?? []) outbox.post({ failure: INTERRUPTED, ...letter });
 
   function hushOf(message: MessageView): Hush | undefined {
     if (message.whispered_to === null) return;
     const to = people.isMine(message) ? message.whispered_to : people.login(message);
     return { to, name: to ?? message.author };
-  }
-
-  function request({ mode, text }: Letter) {
-    if (mode.kind === "say") return device.ask("say", { text });
-    if (mode.kind === "whisper") return device.ask("whisper", { to: mode.hush.to, text });
-    if (mode.kind === "announce") return device.ask("kept", { what: "announce", text, propose: mode.propose });
-    return device.ask(mode.kind, { message: mode.message, text });
-  }
-
-  let queue: Promise<unknown> = Promise.resolve();
-  function post(letter: Letter) {
-    setOutbox((all) => [...all, letter]);
-    const failed = ({ message }: Error) =>
-      setOutbox((all) => all.map((it) => (it === letter ? { ...it, failure: message } : it)));
-    const done = (reply: unknown) => {
-      discard(letter);
-      const warning = unmatchedMentionsWarning(reply);
-      if (warning) notify(warning);
-    };
-    const sent = queue.then(() => request(letter) as Promise<unknown>).then(done, failed);
-    // An announcement waits for the cluster, and talk doesn't.
-    if (letter.mode.kind !== "announce") queue = sent;
   }
 
   const base = () => (partner() ? whisperTo(partner()!) : SAY);
@@ -81,8 +84,9 @@ export function createDraft(people: People, partner: () => string | undefined) {
     mode,
     text,
     setText,
-    outbox,
-    discard,
+    outbox: outbox.letters,
+    discard: outbox.discard,
+    retry: outbox.retry,
     leave,
     announce: (propose: boolean) => setMode({ kind: "announce", propose }),
     reply: (message: MessageView) => setMode({ kind: "reply", message: message.id, hush: hushOf(message) }),
@@ -90,32 +94,33 @@ export function createDraft(people: People, partner: () => string | undefined) {
     edit(message: MessageView) {
       const now = mode();
       setMode({ kind: "edit", message: message.id, hush: hushOf(message), back: now.kind === "edit" ? now.back : now });
-      setText(message.text);
+      if (!text()) setText(message.text);
     },
 
     /** What was begun for everybody comes along. */
     whisper(to: string) {
       const begun = audience(mode()) === "all" && text();
       setMode(whisperTo(to));
-      if (begun && !text()) setTexts({ ...setText(begun), all: undefined });
+      if (begun && !text()) {
+        setText(begun);
+        write(SAY, "");
+      }
     },
 
     /** Who has whispered goes on whispering. */
     send: () =>
       batch(() => {
         const now = mode();
-        post({ mode: now, text: text() });
+        outbox.post({ mode: now, text: text() });
         setText("");
         if (now.kind === "edit" || !now.hush) leave();
         else if (now.hush.to) setMode(whisperTo(now.hush.to));
       }),
 
-    retry: (letter: Letter) => (discard(letter), post({ mode: letter.mode, text: letter.text })),
-
     rewrite(letter: Letter) {
-      discard(letter);
       setMode(letter.mode);
       setText([letter.text, text()].filter(Boolean).join("\n"));
+      outbox.discard(letter);
     },
   };
 }

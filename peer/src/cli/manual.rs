@@ -58,6 +58,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("daemon.ended, warnings.json", "Why the last open pool ended, and the warnings that nobody has read"),
     ("own-devices.json", "Your account's devices that this device has seen"),
     ("web.url, web.html", "The next one-time address of `rockpool web`"),
+    ("web.unsent/", "The web page's drafts and unsent messages and files, until you log out"),
 ];
 
 const EXIT_STATUSES: &[(u8, &str)] = &[

@@ -24,7 +24,7 @@ pub(super) fn routes(home: HomeFolder) -> Router {
 }
 
 /// An API error as an HTTP response.
-struct HttpError(ApiError);
+pub(super) struct HttpError(ApiError);
 
 impl HttpError {
     fn new(code: ErrorCode, message: impl Into<String>) -> HttpError {

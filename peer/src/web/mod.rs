@@ -3,6 +3,7 @@
 //! ```text
 //!   browser --> admission --> /, /NAME   the page's static files, which are public
 //!                             /enter     exchanges a one-time token (see ticket) for a cookie and a secret
+//!                             /unsent    drafts, and messages and files that are not sent yet
 //!                             /lines     WebSocket --> API server --> host --> relay --.
 //!                             /files     uploads and file downloads -------------------+--> local socket --> daemon
 //! ```
@@ -14,6 +15,7 @@ mod files;
 mod host;
 mod relay;
 mod ticket;
+mod unsent;
 
 use std::io::ErrorKind;
 use std::net::Ipv4Addr;
@@ -41,7 +43,7 @@ pub(crate) use host::Device;
 use host::PageHost;
 pub(crate) use ticket::{LoginTokens, ServerClaim};
 
-/// The default port. It is fixed because browsers store a page's drafts and preferences per origin.
+/// The default port. It is fixed because browsers store a page's preferences per origin.
 const DEFAULT_PORT: u16 = 7460;
 /// Maximum number of concurrent HTTP connections; further ones wait.
 const CONNECTIONS_MAX: usize = 128;
@@ -73,6 +75,7 @@ pub(crate) async fn listen(port: Option<u16>) -> Result<(TcpListener, u16), ApiE
 pub(crate) async fn serve(listener: TcpListener, tokens: LoginTokens, device: Arc<Device>) {
     let pages = Arc::new(Semaphore::new(PAGES_MAX));
     let inside = files::routes(device.home.clone())
+        .merge(unsent::routes(device.home.clone()))
         .route("/lines", get(move |upgrade| upgrade_to_websocket(upgrade, device, pages)));
     let routes = Admission::guard_routes(inside, Router::new().fallback(get(serve_page_asset)), tokens);
     let mut connections = JoinSet::new();

@@ -1,6 +1,6 @@
 // Erasing all that a tab keeps.
 
-import { discardShare } from "./share-inbox";
+import { unsent } from "./unsent";
 
 /** Nothing tells when the browser has closed the files of a worker that was ended. */
 const TRIES_MAX = 50;
@@ -23,7 +23,7 @@ export async function eraseStorage() {
     indexedDB.deleteDatabase("emoji-picker-element-en");
     localStorage.clear();
     sessionStorage.clear();
-    await discardShare();
+    await unsent.clear();
     // The cached app stays, since it says nothing about its user.
     const registration = await navigator.serviceWorker?.getRegistration();
     for (const notification of (await registration?.getNotifications?.()) ?? []) notification.close();

@@ -15,6 +15,7 @@ import { loadCluster, loadProgram } from "./loading";
 import type { FromWorker, ToWorker } from "./messages";
 import * as otherTabs from "./other-tabs";
 import { forget } from "./storage";
+import { unsent } from "./unsent";
 import { switchToNewestBuild, watchForUpdates } from "./updates";
 import { PUSH_TEXT, storePushText } from "./push-text";
 
@@ -123,6 +124,7 @@ async function connect(): Promise<Device> {
     lost: lines.lost,
     homeWhileStarting: isFirstVisit ? emptyHome() : undefined,
     hasCopy,
+    unsent,
     erase() {
       otherTabs.dismissOthers();
       worker.terminate();

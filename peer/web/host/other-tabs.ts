@@ -3,7 +3,7 @@
 
 import { setIncomingShare, setOtherTab } from "../../page/shell/host";
 import { holdInvite, invite } from "../../page/shell/route";
-import { readShare } from "./share-inbox";
+import { showNextShare } from "./shares";
 
 type Message =
   /** From a waiting tab. */
@@ -28,7 +28,7 @@ let timer: ReturnType<typeof setTimeout> | undefined;
 
 export const holdsLock = (): boolean => state === "holding";
 
-const showShare = () => readShare().then(setIncomingShare, () => {});
+const showShare = () => showNextShare().catch(() => {});
 const showNotice = (isUnanswered = false) => void setOtherTab({ isInviteTaken, isUnanswered, useHere });
 
 function useHere() {
@@ -56,6 +56,7 @@ export function onLocked(): void {
   [state, wantsLock, isInviteTaken] = ["holding", false, false];
   clearTimeout(timer);
   setOtherTab();
+  setIncomingShare();
   void showShare();
 }
 
