@@ -22,9 +22,6 @@ impl PoolDaemon {
             let text = format!("cannot make {}: {error}", to.display());
             return call.caller.answer(Err(ApiError::new(ErrorCode::Disk, text)));
         }
-        if matches!(call.request, Request::Reload) {
-            self.lan.apply_setting(&mut self.open);
-        }
         if let Request::Mirror { disk_bytes: None } = call.request {
             self.update_mirror();
         }
@@ -72,20 +69,11 @@ impl PoolDaemon {
             let why = format!("{} offers are open: withdraw one first", limits::OFFERS_PER_DEVICE_MAX);
             return caller.answer(Err(ApiError::new(ErrorCode::Limit, why)));
         }
-        let folder = self.storage.sources.folder().clone();
         let home = self.home.root().to_owned();
         let recipient = |id: &EntryId| self.open.peer().log().whisper_info(*id).map(|whisper| whisper.to);
         let earlier = self.storage.own_offers.iter().filter(|(id, _)| recipient(id) == wanted.to);
         let earlier = earlier.map(|(id, own)| (*id, own.manifest.clone(), own.source.clone())).collect();
-        offers::spawn_offer_hashing(
-            wanted,
-            earlier,
-            home,
-            self.storage.store.clone(),
-            folder,
-            caller,
-            self.loop_events.clone(),
-        );
+        offers::spawn_offer_hashing(wanted, earlier, home, &self.storage, caller, self.loop_events.clone());
     }
 
     pub(super) fn on_offer_hashed(&mut self, prepared: offers::HashedOffer) {

@@ -14,7 +14,8 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `pool_daemon` | the event loop around `rockpool_device::pool`, which holds the state machine, the cluster and the callers |
+//! | `event_loop`, `stepped` | the two drivers of `pool_daemon`: in production, and in a simulation |
+//! | `pool_daemon` | files around `rockpool_device::pool`, which holds the state machine, the cluster and the callers |
 //! | `links`, `storage`, `socket` | I/O: WebRTC connections, the disk, the local socket |
 //! | `lan` | the multicast socket for discovery on the LAN |
 //! | `start` | restoring entries, members, offers and downloads |
@@ -29,6 +30,7 @@
 
 mod calls;
 mod disk;
+mod event_loop;
 mod file_jobs;
 mod lan;
 mod links;
@@ -40,6 +42,8 @@ mod pool_daemon;
 mod socket;
 mod source_check;
 mod start;
+#[doc(hidden)]
+pub mod stepped;
 mod storage;
 mod store_requests;
 
@@ -124,8 +128,8 @@ impl Daemon {
 
     async fn spawn(parts: DaemonParts, lan: Option<LanScope>) -> Result<Daemon, ApiError> {
         let (calls, calls_rx) = mpsc::channel(CALLS_QUEUED_MAX);
-        let (daemon, loop_events) = start::start(parts, lan::Lan::new(lan), calls.clone()).await?;
-        Ok(Daemon { calls, task: tokio::spawn(daemon.run(calls_rx, loop_events)) })
+        let event_loop = event_loop::EventLoop::start(parts, lan::Lan::new(lan), calls.clone()).await?;
+        Ok(Daemon { calls, task: tokio::spawn(event_loop.run(calls_rx)) })
     }
 
     /// Sends a request as the local socket would. Returns a queue of its events, ending with `Ok` or `Error`.

@@ -4,12 +4,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rockpool_device::pool::Caller;
 use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{Command, EntryId, Input, Manifest, ReadFailure, Root, Ticket, TransferCommand};
 use rockpool_proto::limits;
+use tokio::time::Instant;
 
 use super::pool_daemon::{PendingOffer, PoolDaemon};
 use super::source_check::{CheckedOffer, Checker, Finding};
@@ -44,7 +45,7 @@ impl VersionPace {
 
 /// The thread that checks the offered files. It is separate from the workers, since hashing may take minutes.
 pub(super) struct RunningCheck {
-    thread: JoinHandle<()>,
+    thread: Option<JoinHandle<()>>,
     progress: Arc<HashProgress>,
 }
 
@@ -52,7 +53,7 @@ impl RunningCheck {
     /// Cancels the check and waits for its thread, which has the store open.
     pub(super) fn stop(self) {
         self.progress.cancelled.store(true, Ordering::Relaxed);
-        let _ = self.thread.join();
+        let _ = self.thread.map(JoinHandle::join);
     }
 }
 
@@ -70,7 +71,7 @@ impl PoolDaemon {
         let waiting: Vec<_> = waiting.into_iter().map(|(id, own)| (*id, own.source.clone())).collect();
         let (progress, loop_events) = (Arc::<HashProgress>::default(), self.loop_events.clone());
         let (store, folder) = (self.storage.store.clone(), self.storage.sources.folder().clone());
-        let checker = Checker { store, folder, progress: progress.clone() };
+        let checker = Checker { store, folder, progress: progress.clone(), settle_time: self.storage.settle_time };
         let check = move || {
             let mut checked = checker.check_all(due);
             for (id, source) in waiting.into_iter().filter(|(_, source)| !source.is_unchanged()) {
@@ -79,7 +80,7 @@ impl PoolDaemon {
             }
             let _ = loop_events.blocking_send(LoopEvent::SourcesChecked(checked));
         };
-        match std::thread::Builder::new().name("rockpool-check".into()).spawn(check) {
+        match self.storage.workers.apart("rockpool-check", check) {
             Ok(thread) => self.storage.check = Some(RunningCheck { thread, progress }),
             Err(error) => tracing::warn!(%error, "cannot start checking the offered files"),
         }

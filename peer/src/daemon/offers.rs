@@ -12,6 +12,7 @@ use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Recipient, Root};
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
+use super::storage::Storage;
 use crate::api::{ApiError, ErrorCode, Event};
 use crate::files::{
     FileStamp, Filter, HashProgress, HashedFile, Source, SourceFile, WalkError, hash_files, walk_filtered,
@@ -59,11 +60,11 @@ pub(super) fn spawn_offer_hashing(
     mut request: OfferRequest,
     earlier: Vec<(EntryId, Arc<Manifest>, Arc<Source>)>,
     home: PathBuf,
-    store: Store,
-    folder: crate::files::OutboardFolder,
+    storage: &Storage,
     caller: Caller,
     loop_events: mpsc::Sender<LoopEvent>,
 ) {
+    let (store, folder) = (storage.store.clone(), storage.sources.folder().clone());
     let progress = Arc::new(HashProgress::default());
     let (totals, totals_rx) = tokio::sync::watch::channel(None::<(u64, u64)>);
     tokio::spawn(report_progress(progress.clone(), totals_rx, caller.clone()));
@@ -82,7 +83,7 @@ pub(super) fn spawn_offer_hashing(
         let _ = loop_events.blocking_send(LoopEvent::Hashed(Box::new(HashedOffer { caller, to, result })));
     };
     // Use a dedicated thread, so that hashing a large folder does not block the transfer workers.
-    if let Err(error) = std::thread::Builder::new().name("rockpool-hash".into()).spawn(read) {
+    if let Err(error) = storage.workers.apart("rockpool-hash", read) {
         asked.answer(Err(ApiError::new(ErrorCode::Internal, format!("starting a thread: {error}"))));
     }
 }

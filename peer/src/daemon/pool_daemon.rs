@@ -1,37 +1,44 @@
-//! The daemon's event loop: one task that owns the open pool and dispatches its I/O.
+//! An open pool with its offers, downloads and files. `event_loop` drives it, or a simulation through `stepped`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use rockpool_device::pool::{Call, Caller, Downloads, LinkPath, OpenPool, Work, transfers};
+use bytes::Bytes;
+use rockpool_device::pool::{Caller, CloseReason, Downloads, LinkPath, OpenPool, Work, transfers};
 use rockpool_peer_core::downloads::ManagerInput;
-use rockpool_peer_core::{CommandId, EntryId, FileCommand, Input, ReadRange, Reply as CoreReply, Root, Ticket};
+use rockpool_peer_core::{
+    ChannelId, CommandId, ConnectionId, EntryId, FileCommand, Input, LinkCommand, ReadRange, Record,
+    Reply as CoreReply, Root, Ticket,
+};
 use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1 as meta;
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
-use super::lan::Lan;
-use super::links::Links;
-use super::socket::SocketServer;
 use super::storage::{OwnOffer, Storage, store_error};
 use crate::api::{ApiError, ErrorCode, Reply};
 use crate::home::{Ending, HomeFolder};
-use crate::link::{IceServer, Path};
+use crate::link::Path;
 use crate::store::WriteOutcome;
 
 /// How often this device's offers are checked for changed files.
-const SOURCE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// An open pool together with its links, storage and local socket.
+/// The part of the pool's [`Work`] that is left to the daemon's driver.
+pub(super) enum Output {
+    Link(LinkCommand),
+    Send(ConnectionId, ChannelId, Vec<Bytes>),
+    IceServers(Vec<meta::IceServer>),
+    Persist(u64, Vec<Record>),
+}
+
+/// An open pool together with its storage.
 pub(super) struct PoolDaemon {
     pub(super) home: HomeFolder,
     pub(super) pool: PoolId,
     pub(super) pool_name: String,
     pub(super) open: OpenPool,
-    pub(super) links: Links,
-    pub(super) lan: Lan,
     pub(super) storage: Storage,
-    pub(super) socket: SocketServer,
     pub(super) downloads: Downloads,
     pub(super) pending_offers: BTreeMap<CommandId, PendingOffer>,
     /// The downloads whose files are being made durable, each with the reads that wait until those can be served.
@@ -49,52 +56,28 @@ pub(super) struct PendingOffer {
 }
 
 impl PoolDaemon {
-    pub(super) async fn run(
-        mut self,
-        mut calls: mpsc::Receiver<Call>,
-        mut loop_events: mpsc::Receiver<LoopEvent>,
-    ) -> Result<(), ApiError> {
-        let watching = tokio::spawn(watch_network(self.loop_events.clone()));
-        let mut sources_due = tokio::time::interval(SOURCE_CHECK_INTERVAL);
-        sources_due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let ending = loop {
-            let ending = self.open.poll_ending();
-            self.dispatch_outputs();
-            self.lan.flush(&mut self.open);
-            if let Some(ending) = ending {
-                break ending;
-            }
-            self.check_sources();
-            tokio::select! {
-                Some(event) = loop_events.recv() => self.on_event(event),
-                Some(call) = calls.recv() => self.on_call(call),
-                datagram = self.lan.receive() => self.open.handle_lan_datagram(&datagram),
-                () = self.open.wait() => {}
-                _ = sources_due.tick() => {
-                    self.storage.follow_replaced_offers(self.open.peer());
-                    self.storage.is_check_due = true;
-                    self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
-                    self.remove_unused_mirror_folders();
-                    self.update_mirror();
-                    self.storage.remove_unused_spools();
-                    self.downloads.drop_gone_callers(&self.open);
-                }
-            }
-        };
+    pub(super) fn on_tick(&mut self) {
+        self.storage.follow_replaced_offers(self.open.peer());
+        self.storage.is_check_due = true;
+        self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
+        self.remove_unused_mirror_folders();
+        self.update_mirror();
+        self.storage.remove_unused_spools();
+        self.downloads.drop_gone_callers(&self.open);
+    }
+
+    pub(super) fn record_ending(&self, ending: &CloseReason) {
         let (now_ms, is_read) = (self.open.now_ms(), self.open.has_subscribers());
         let failure = ending.failure().map(|error| Ending::new(&self.pool_name, now_ms, Some(&error.message), is_read));
         self.home.set_ending(failure.as_ref());
-        // Drop the receiver, so that no sender blocks on a full queue during shutdown.
-        drop(loop_events);
-        watching.abort();
-        self.links.close().await;
+    }
+
+    /// Answers all callers and leaves the pool. Returns the storage, which is still open.
+    pub(super) async fn close(self, ending: CloseReason) -> (Result<(), ApiError>, Storage) {
         let gone = ending.refusal();
-        self.pending_offers.values().for_each(|offer| offer.caller.answer(Err(gone.clone())));
+        self.pending_offers.into_values().for_each(|offer| offer.caller.answer(Err(gone.clone())));
         self.downloads.close(&gone);
-        let outcome = self.open.close(ending).await;
-        self.socket.close().await;
-        self.storage.close().await;
-        outcome
+        (self.open.close(ending).await, self.storage)
     }
 
     /// Records that a pool is open. The reason why the last one ended becomes a warning, if nobody has read it.
@@ -111,8 +94,8 @@ impl PoolDaemon {
         }
     }
 
-    /// Dispatches the outputs of the download manager and the pool, until neither has any left.
-    pub(super) fn dispatch_outputs(&mut self) {
+    /// Dispatches the outputs of the download manager and the pool, up to the next one for the driver.
+    pub(super) fn poll_output(&mut self) -> Option<Output> {
         loop {
             while let Some(action) = self.downloads.poll_disk(&mut self.open) {
                 self.disk_action(action);
@@ -122,17 +105,17 @@ impl PoolDaemon {
             }
             let Some(work) = self.open.poll_work() else {
                 if !self.open.take_has_new_offers() {
-                    return;
+                    return None;
                 }
                 self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
                 self.update_mirror();
                 continue;
             };
             match work {
-                Work::Link(command) => self.links.dispatch_command(command),
-                Work::Send(connection, channel, frames) => self.links.send(connection, channel, frames),
-                Work::IceServers(servers) => self.links.set_ice_servers(IceServer::from_wire(servers)),
-                Work::Persist(sequence, records) => self.storage.writer.persist(sequence, records),
+                Work::Link(command) => return Some(Output::Link(command)),
+                Work::Send(connection, channel, frames) => return Some(Output::Send(connection, channel, frames)),
+                Work::IceServers(servers) => return Some(Output::IceServers(servers)),
+                Work::Persist(sequence, records) => return Some(Output::Persist(sequence, records)),
                 Work::Members(members) => self.storage.store_members(&members),
                 Work::Files(FileCommand::Read(ticket, range)) => self.read_range(ticket, range),
                 Work::Files(command) => self.downloads.input(&self.open, ManagerInput::Files(command)),
@@ -151,7 +134,7 @@ impl PoolDaemon {
         }
     }
 
-    fn on_event(&mut self, event: LoopEvent) {
+    pub(super) fn on_event(&mut self, event: LoopEvent) {
         match event {
             LoopEvent::Input(input) => self.open.input(input),
             LoopEvent::ReadFailed(root, ticket, failure) => self.on_read_failed(root, ticket, failure),
@@ -171,7 +154,6 @@ impl PoolDaemon {
             LoopEvent::StoreRequest(request, caller) => self.on_store_request(request, caller),
             LoopEvent::NetworkChanged => {
                 tracing::info!("the addresses of this device changed");
-                self.lan.close();
                 self.open.network_changed();
             }
         }
@@ -208,16 +190,5 @@ impl PoolDaemon {
                 Err(error) => Err(store_error(error)),
             });
         });
-    }
-}
-
-/// Reports network address changes until the event loop stops.
-async fn watch_network(loop_events: mpsc::Sender<LoopEvent>) {
-    let mut network = crate::link::NetworkWatcher::new();
-    loop {
-        network.changed().await;
-        if loop_events.send(LoopEvent::NetworkChanged).await.is_err() {
-            return;
-        }
     }
 }

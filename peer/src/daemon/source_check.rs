@@ -10,9 +10,6 @@ use rockpool_peer_core::{EntryId, ItemKind, Manifest};
 use crate::files::{FileCheck, HashProgress, OutboardFolder, Source, SourceFile, WalkError, hash_file};
 use crate::store::{RootRecord, Store};
 
-/// How long a changed file must stay the same before it is hashed, so that a half-written one is not offered.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
-
 /// The result for an offer, with the source that was checked.
 pub(super) struct CheckedOffer {
     pub(super) id: EntryId,
@@ -39,13 +36,14 @@ pub(super) struct Checker {
     pub(super) store: Store,
     pub(super) folder: OutboardFolder,
     pub(super) progress: Arc<HashProgress>,
+    pub(super) settle_time: Duration,
 }
 
 impl Checker {
     pub(super) fn check_all(&self, offers: Vec<(EntryId, Arc<Manifest>, Arc<Source>)>) -> Vec<CheckedOffer> {
         let before: Vec<_> = offers.iter().map(|(.., source)| find_suspects(source)).collect();
         if before.iter().flatten().any(|suspects| !suspects.is_empty()) {
-            std::thread::sleep(SETTLE_TIME);
+            std::thread::sleep(self.settle_time);
         }
         let check = |((id, manifest, checked), suspects): ((_, Arc<Manifest>, Arc<Source>), Result<Vec<_>, _>)| {
             let finding = suspects.and_then(|suspects| self.hash_again(&manifest, &checked, &suspects));

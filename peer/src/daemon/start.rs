@@ -4,33 +4,34 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_device::pool::{Call, Downloads, OpenOptions, OpenPool};
+use rockpool_device::pool::{ClusterConnection, Downloads, Environment, OpenOptions, OpenPool};
 use rockpool_peer_core::{DeviceKeys, EntryId, Member, RestoredState, Root};
-use rockpool_proto::PoolId;
+use rockpool_proto::{DeviceId, PoolId};
 use tokio::sync::mpsc;
 
-use super::lan::Lan;
-use super::links::Links;
 use super::pool_daemon::PoolDaemon;
-use super::socket::{LocalSocket, Queues, SocketServer};
 use super::storage::{OwnOffer, Storage, store_error};
-use super::{DaemonParts, LOOP_EVENTS_QUEUED_MAX, LoopEvent, offers};
+use super::{LoopEvent, offers};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
 use crate::home::{DaemonLock, Home, HomeFolder};
-use crate::store::{PoolView, Store, StoreError, WriteOutcome, Writer, decode_locations};
+use crate::store::{PoolView, Store, StoreError, WriteOutcome, decode_locations};
 
 /// Number of attempts to take the home's lock, `LOCK_RETRY_DELAY` apart.
 const LOCK_ATTEMPTS: usize = 5;
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// The state loaded from the home folder.
-struct LoadedState {
+pub(super) struct LoadedState {
+    home: HomeFolder,
+    pool: PoolId,
+    pool_name: String,
+    loop_events: mpsc::Sender<LoopEvent>,
     lock: DaemonLock,
-    store: Store,
+    pub(super) store: Store,
     sources: Arc<Sources>,
     restored: RestoredState,
-    own_offers: HashMap<EntryId, OwnOffer>,
+    own_offers: BTreeMap<EntryId, OwnOffer>,
     downloads: Downloads,
     /// The files that serve each restored offer and download.
     served: Vec<(Root, Arc<Source>)>,
@@ -38,38 +39,26 @@ struct LoadedState {
     is_store_lost: bool,
 }
 
-pub(super) async fn start(
-    parts: DaemonParts,
-    lan: Lan,
-    calls: mpsc::Sender<Call>,
-) -> Result<(PoolDaemon, mpsc::Receiver<LoopEvent>), ApiError> {
-    let internal = |error: std::io::Error| ApiError::new(ErrorCode::Internal, format!("starting threads: {error}"));
-    let DaemonParts { home, pool, pool_name, links, connect } = parts;
-    let (loop_events, mut loop_events_rx) = mpsc::channel(LOOP_EVENTS_QUEUED_MAX);
-    let loaded = {
-        let (home, pool_name, loop_events) = (home.clone(), pool_name.clone(), loop_events.clone());
-        tokio::task::spawn_blocking(move || load_home_state(&home, pool, &pool_name, loop_events))
-            .await
-            .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
-    };
-    let LoadedState { lock, store, sources, restored, own_offers, downloads, served, is_store_lost } = loaded;
-    let written = {
-        let loop_events = loop_events.clone();
-        move |written: WriteOutcome| {
-            let _ = loop_events.blocking_send(LoopEvent::WriteOutcome(written));
-        }
-    };
-    let writer = Writer::start(store.clone(), pool, written).map_err(internal)?;
-    let workers = Workers::start().map_err(internal)?;
-    let socket = LocalSocket::bind(home.socket_path()).map_err(|error| {
-        let path = home.socket_path();
-        ApiError::new(ErrorCode::Disk, format!("cannot listen at {}: {error}", path.display()))
-    })?;
+/// What differs between production and a simulation.
+pub(super) struct Surroundings {
+    pub(super) environment: Environment,
+    pub(super) workers: Workers,
+    pub(super) settle_time: Duration,
+}
+
+pub(super) fn open(
+    loaded: LoadedState,
+    Surroundings { environment, workers, settle_time }: Surroundings,
+    loop_events_rx: &mut mpsc::Receiver<LoopEvent>,
+    connect: impl FnOnce(DeviceId) -> ClusterConnection,
+) -> Result<PoolDaemon, ApiError> {
+    let LoadedState { home, pool, pool_name, loop_events, lock, store, sources, .. } = loaded;
+    let LoadedState { restored, own_offers, downloads, served, is_store_lost, .. } = loaded;
     let opening =
         OpenOptions { home: Home::clone(&home), pool, pool_name: pool_name.clone(), restored, pid: std::process::id() };
     // The only loop event that can be queued so far is a store read error. It is fatal: a truncated history would make
     // this device reuse the counters of its log entries.
-    let open = OpenPool::new(opening, |me| match loop_events_rx.try_recv() {
+    let open = OpenPool::in_environment(opening, environment, |me| match loop_events_rx.try_recv() {
         Ok(LoopEvent::WriteOutcome(WriteOutcome::Failed(error))) => Err(store_error(error)),
         _ => Ok(connect(me)),
     })?;
@@ -79,12 +68,10 @@ pub(super) async fn start(
         pool,
         pool_name,
         open,
-        links: Links::new(links, loop_events.clone()),
-        lan,
         storage: Storage {
             pool,
             workers,
-            writer,
+            settle_time,
             sources,
             own_offers,
             downloads: HashMap::new(),
@@ -94,7 +81,6 @@ pub(super) async fn start(
             store,
             lock,
         },
-        socket: SocketServer::start(socket, Queues { calls, loop_events: loop_events.clone() }),
         downloads,
         pending_offers: BTreeMap::new(),
         deferred_reads: BTreeMap::new(),
@@ -102,7 +88,6 @@ pub(super) async fn start(
     };
     daemon.record_opening();
     daemon.open.enable_range_jobs();
-    daemon.lan.apply_setting(&mut daemon.open);
     if let Err(error) = daemon.open.enable_mirror(daemon.home.mirror_path(&pool.to_string())) {
         daemon.open.warn(format!("the pool's files are not mirrored: {error}"));
     }
@@ -113,8 +98,7 @@ pub(super) async fn start(
         let text = format!("{} was missing or empty. The history returns as other devices come online", path.display());
         daemon.store_warning(daemon.open.now_ms(), &daemon.pool_name, text);
     }
-    daemon.dispatch_outputs();
-    Ok((daemon, loop_events_rx))
+    Ok(daemon)
 }
 
 /// Takes the home folder's lock. Retries, because a process that waits for a daemon to exit also takes the lock
@@ -129,33 +113,35 @@ fn acquire_home_lock(home: &HomeFolder) -> Result<DaemonLock, ApiError> {
     home.lock_daemon()
 }
 
-fn load_home_state(
-    home: &HomeFolder,
+/// Locks the home and reads its state. Blocks.
+pub(super) fn load(
+    home: HomeFolder,
     pool: PoolId,
-    pool_name: &str,
+    pool_name: String,
     loop_events: mpsc::Sender<LoopEvent>,
 ) -> Result<LoadedState, ApiError> {
-    let lock = acquire_home_lock(home)?;
-    let (path, had_store) = (home.store_path(), crate::compat::is_current_format(home)?);
+    let lock = acquire_home_lock(&home)?;
+    let (path, had_store) = (home.store_path(), crate::compat::is_current_format(&home)?);
     let store_error = |error: StoreError| error.with_advice(&path);
     let is_store_lost = had_store && !path.metadata().is_ok_and(|file| file.len() > 0);
-    crate::compat::record_ledgerless_pools(home, &lock)?;
+    crate::compat::record_ledgerless_pools(&home, &lock)?;
     let keys = DeviceKeys::from_secret(&home.device_secret()?.signing);
     let store = Store::open(&path).map_err(store_error)?;
-    store.put_pool_name(pool, pool_name).map_err(store_error)?;
+    store.put_pool_name(pool, &pool_name).map_err(store_error)?;
     let folder = OutboardFolder::open(home.outboards_path()).map_err(|error| {
         ApiError::new(ErrorCode::Disk, format!("cannot make {}: {error}", home.outboards_path().display()))
     })?;
     let sources = Arc::new(Sources::new(folder));
     // The store is read on the event loop, so this error callback must not block. If the loop's queue is full, the next
     // read reports the error again.
-    let failed = move |error| drop(loop_events.try_send(LoopEvent::WriteOutcome(WriteOutcome::Failed(error))));
+    let sender = loop_events.clone();
+    let failed = move |error| drop(sender.try_send(LoopEvent::WriteOutcome(WriteOutcome::Failed(error))));
     let view = Arc::new(PoolView::new(store.clone(), pool, failed));
     let members = store.members(pool).map_err(store_error)?;
     let members = members.iter().filter_map(|member| Member::from_wire(member).ok()).collect();
 
     let mut restored = RestoredState { view, members, ..RestoredState::default() };
-    let (mut own_offers, mut served) = (HashMap::new(), Vec::new());
+    let (mut own_offers, mut served) = (BTreeMap::new(), Vec::new());
     for (counter, record) in store.offers(pool).map_err(store_error)? {
         let id = EntryId { device: keys.device_id(), counter };
         // An offer is restored whatever became of its files. The first check pauses or replaces it.
@@ -183,5 +169,18 @@ fn load_home_state(
         }
     }
     let downloads = Downloads::new(downloads).following_versions();
-    Ok(LoadedState { lock, store, sources, restored, own_offers, downloads, served, is_store_lost })
+    Ok(LoadedState {
+        home,
+        pool,
+        pool_name,
+        loop_events,
+        lock,
+        store,
+        sources,
+        restored,
+        own_offers,
+        downloads,
+        served,
+        is_store_lost,
+    })
 }

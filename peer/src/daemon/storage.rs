@@ -1,8 +1,9 @@
 //! The open pool's on-disk state and its worker threads.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rockpool_device::pool::view;
 use rockpool_peer_core::{EntryId, Manifest, Peer, Root};
@@ -13,7 +14,7 @@ use super::offer_updates::{RunningCheck, VersionPace};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{Download, Source, Sources, Spool, Workers};
 use crate::home::DaemonLock;
-use crate::store::{Store, StoreError, Writer};
+use crate::store::{Store, StoreError};
 
 /// An offer made by this device, with the files that serve it.
 pub(super) struct OwnOffer {
@@ -32,13 +33,14 @@ impl OwnOffer {
 pub(super) struct Storage {
     pub(super) pool: PoolId,
     pub(super) workers: Workers,
-    pub(super) writer: Writer,
     pub(super) sources: Arc<Sources>,
-    pub(super) own_offers: HashMap<EntryId, OwnOffer>,
+    pub(super) own_offers: BTreeMap<EntryId, OwnOffer>,
     /// The files of the downloads that the download manager has open.
     pub(super) downloads: HashMap<Root, Arc<Download>>,
     pub(super) check: Option<RunningCheck>,
     pub(super) is_check_due: bool,
+    /// How long a changed file must stay the same before it is hashed.
+    pub(super) settle_time: Duration,
     pub(super) spools: PathBuf,
     pub(super) store: Store,
     pub(super) lock: DaemonLock,
@@ -134,17 +136,14 @@ impl Storage {
     }
 
     /// Waits for pending writes. The home folder's lock is released last, so that its next holder can open the store.
-    pub(super) async fn close(self) {
-        let Storage { workers, writer, store, lock, check, .. } = self;
-        let closed = tokio::task::spawn_blocking(move || {
-            check.into_iter().for_each(RunningCheck::stop);
-            drop((workers, writer));
-            if let Err(error) = store.scrub() {
-                tracing::warn!(%error, "erased messages stay in the store's file until it is closed the next time");
-            }
-            drop(lock);
-        });
-        let _ = closed.await;
+    pub(super) fn close(self) {
+        let Storage { workers, store, lock, check, .. } = self;
+        check.into_iter().for_each(RunningCheck::stop);
+        drop(workers);
+        if let Err(error) = store.scrub() {
+            tracing::warn!(%error, "erased messages stay in the store's file until it is closed the next time");
+        }
+        drop(lock);
     }
 }
 

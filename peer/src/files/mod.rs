@@ -81,14 +81,32 @@ impl Workers {
         Ok(Workers { quick: Some(quick), ordered: Some(ordered), threads })
     }
 
+    /// Returns workers without threads, which run each job at once.
+    pub(crate) fn inline() -> Workers {
+        Workers { quick: None, ordered: None, threads: Vec::new() }
+    }
+
+    /// Runs a job that may take minutes on a thread of its own.
+    pub(crate) fn apart(
+        &self,
+        name: &str,
+        job: impl FnOnce() + Send + 'static,
+    ) -> std::io::Result<Option<thread::JoinHandle<()>>> {
+        if self.threads.is_empty() {
+            job();
+            return Ok(None);
+        }
+        thread::Builder::new().name(name.into()).spawn(job).map(Some)
+    }
+
     /// Runs a job on any of the parallel workers, in no particular order.
     pub fn quick(&self, job: impl FnOnce() + Send + 'static) {
-        let _ = self.quick.as_ref().expect("only taken in drop").send(Box::new(job));
+        submit(self.quick.as_ref(), Box::new(job));
     }
 
     /// Runs a job on the ordered thread, after all jobs submitted there before it.
     pub fn in_order(&self, job: impl FnOnce() + Send + 'static) {
-        let _ = self.ordered.as_ref().expect("only taken in drop").send(Box::new(job));
+        submit(self.ordered.as_ref(), Box::new(job));
     }
 }
 
@@ -98,6 +116,13 @@ impl Drop for Workers {
         for thread in self.threads.drain(..) {
             let _ = thread.join();
         }
+    }
+}
+
+fn submit(queue: Option<&mpsc::Sender<Job>>, job: Job) {
+    match queue {
+        Some(queue) => drop(queue.send(job)),
+        None => job(),
     }
 }
 

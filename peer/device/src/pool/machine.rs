@@ -1,12 +1,14 @@
 //! A wrapper around the core state machine that adds a clock and tracks pending commands.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use n0_future::time::{Duration, Instant, SystemTime};
+use n0_future::time::{Duration, Instant};
 use rockpool_peer_core::{CommandId, Config, Input, Now, Peer, RestoredState, Time};
 use rockpool_proto::{DeviceId, Epoch};
 
 use super::caller::Caller;
+use super::environment::{WallClock, system_time_ms};
 use crate::api::ApiError;
 
 pub(super) struct Machine {
@@ -17,13 +19,17 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub(super) fn new(config: Config, restored: RestoredState) -> Machine {
-        Machine::reading_as(config.keys.device_id(), config, restored)
+    pub(super) fn new(config: Config, restored: RestoredState, wall: WallClock) -> Machine {
+        Machine::start(config.keys.device_id(), config, restored, wall)
     }
 
     /// Creates a machine for [`Peer::reading_as`].
     pub(super) fn reading_as(id: DeviceId, config: Config, restored: RestoredState) -> Machine {
-        let clock = Clock::start();
+        Machine::start(id, config, restored, Arc::new(system_time_ms))
+    }
+
+    fn start(id: DeviceId, config: Config, restored: RestoredState, wall: WallClock) -> Machine {
+        let clock = Clock { started: Instant::now(), wall };
         let peer = Peer::reading_as(id, clock.now(), config, restored);
         Machine { peer, clock, pending: BTreeMap::new(), last_command: 0 }
     }
@@ -113,18 +119,14 @@ impl Pending {
 /// The state machine's only source of time.
 struct Clock {
     started: Instant,
+    wall: WallClock,
 }
 
 impl Clock {
-    fn start() -> Clock {
-        Clock { started: Instant::now() }
-    }
-
     fn now(&self) -> Now {
         let micros =
             u64::try_from(self.started.elapsed().as_micros()).expect("the uptime in microseconds fits in a u64");
-        let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Now { time: Time(micros), wall_ms: u64::try_from(wall.as_millis()).unwrap_or(u64::MAX) }
+        Now { time: Time(micros), wall_ms: (self.wall)() }
     }
 
     fn to_instant(&self, Time(micros): Time) -> Instant {

@@ -11,7 +11,7 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `open`, `machine` | passing inputs to the state machine and handling its outputs |
+//! | `open`, `machine`, `environment` | passing inputs to the state machine and handling its outputs |
 //! | `port`, `cluster` | the cluster connection and its events |
 //! | `upgrade` | follows a `pool upgrade` |
 //! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
@@ -41,6 +41,7 @@ mod conversation;
 mod delivery;
 mod download_views;
 mod downloads;
+mod environment;
 mod events;
 mod file_lists;
 pub mod lines;
@@ -77,6 +78,8 @@ mod whisper_threads;
 pub use caller::{Call, Caller, SendStatus};
 pub use calls::FileRequest;
 pub use downloads::Downloads;
+#[doc(hidden)]
+pub use environment::Environment;
 pub use offer_versions::EarlierDownload;
 pub use open::{CloseReason, OpenOptions, OpenPool, Work};
 pub use paths::LinkPath;

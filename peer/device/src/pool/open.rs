@@ -17,6 +17,7 @@ use rockpool_trust::RuleViolation;
 
 use super::api_clients::ApiClients;
 use super::caller::{Caller, RequestHandle, Subscriber};
+use super::environment::Environment;
 use super::machine::{Machine, Pending};
 use super::mirror::Mirror;
 use super::paths::Paths;
@@ -27,8 +28,8 @@ use super::transfers::DownloadUpdate;
 use super::upgrade::UpgradeWatch;
 use super::{view, votes};
 use crate::api::{ApiError, BoardView, ErrorCode, Event, Remedy, Reply};
+use crate::home::Home;
 use crate::home::transfers::TransferSettings;
-use crate::home::{Home, random};
 
 /// How often slow subscribers are told how many events they missed.
 const SKIPPED_REPORT_INTERVAL: Duration = Duration::from_secs(10);
@@ -124,10 +125,19 @@ impl OpenPool {
         opening: OpenOptions,
         connect: impl FnOnce(DeviceId) -> Result<ClusterConnection, ApiError>,
     ) -> Result<OpenPool, ApiError> {
+        OpenPool::in_environment(opening, Environment::of_system()?, connect)
+    }
+
+    #[doc(hidden)]
+    pub fn in_environment(
+        opening: OpenOptions,
+        Environment { wall_clock, seed }: Environment,
+        connect: impl FnOnce(DeviceId) -> Result<ClusterConnection, ApiError>,
+    ) -> Result<OpenPool, ApiError> {
         let OpenOptions { home, pool, pool_name, restored, pid } = opening;
         let (keep, commits, secret) = (home.retention(pool)?, home.commits(pool)?, home.device_secret()?);
         let (keys, secrets) = (DeviceKeys::from_secret(&secret.signing), load_ledger_secrets(&home, pool)?);
-        let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
+        let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(seed), secrets }, restored, wall_clock);
         let recovery = RecoveryWatch::open(&home, pool, &mut machine.peer, &commits);
         let transfer_settings = home.transfer_settings()?;
         let ignored = home.ignored_people()?.by_account();
@@ -203,12 +213,13 @@ impl OpenPool {
             }
         };
         tokio::select! {
+            // A fixed order lets a simulation repeat.
+            biased;
             event = self.uplink.events.recv() => match event {
                 Some(event) => self.handle_cluster_event(event),
                 None => self.begin_close("asked", "the connection to the cluster was closed", Ok(())),
             },
             Some((id, answer)) = self.uplink.answers.recv() => self.handle_cluster_reply(id, answer),
-            () = timer => self.input(Input::Timeout),
             Some(is_stored) = self.upgrade.results.recv() => self.handle_upgrade_check(is_stored),
             Some(result) = self.recovery.results.recv() => self.handle_recovery_check(result),
             _ = self.catch_up.tick() => {
@@ -217,6 +228,7 @@ impl OpenPool {
                 // Check again whether the pool was given a ledger, since the cluster may have been down last time.
                 self.upgrade.start_check(&*self.uplink.port);
             }
+            () = timer => self.input(Input::Timeout),
         }
     }
 
