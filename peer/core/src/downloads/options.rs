@@ -21,7 +21,7 @@ pub enum Replace {
     /// Unfinished downloads of earlier versions of the offer.
     #[default]
     UnfinishedVersions,
-    /// Downloads of earlier versions of the offer.
+    /// Downloads of earlier versions of the offer. Files that the new version lacks stay.
     Versions,
     /// Downloads of any offer with the same name from the same account.
     SameName,

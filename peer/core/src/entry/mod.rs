@@ -39,6 +39,7 @@ use self::clock::{SignedTimes, display_time_ms, sort_time};
 pub use self::error::EntryError;
 pub use self::id::{EntryHash, EntryId};
 pub use self::preview::{OfferPreview, PreviewError};
+use self::replaced::TargetField;
 pub(crate) use self::replaced::{Lineage, REPLACED_MAX, Replaced};
 pub use self::stroke::{EntryRange, Snapshot, Span, Stroke};
 use crate::compat::format_1;
@@ -147,6 +148,8 @@ pub struct StoredEntry {
     pub(crate) format: Format,
     /// The entries of an abandoned branch that this entry stands in for.
     pub(crate) replaces: Vec<Replaced>,
+    /// The hash of the entry that the body refers to, if the body is readable and has it.
+    pub(crate) target_hash: Option<EntryHash>,
     hash: EntryHash,
     header_bytes: Bytes,
     signature: [u8; SIGNATURE_BYTES],
@@ -175,7 +178,7 @@ impl StoredEntry {
         mut header: Header,
         mut body: Body,
         key: Option<&Key>,
-        Lineage { follows_format_1, replaces }: Lineage,
+        Lineage { follows_format_1, replaces, target_hash }: Lineage,
     ) -> StoredEntry {
         let format = if follows_format_1 { Format::FirstOfTwo } else { Format::Two };
         if follows_format_1 {
@@ -188,7 +191,8 @@ impl StoredEntry {
             Body::Snapshot(snapshot) => header.spans.extend(snapshot.declared_span(id.device)),
             _ => {}
         }
-        let (salt, message) = (salt(keys, pool, counter, header.time), body.encode());
+        let salt = salt(keys, pool, counter, header.time);
+        let message = [&body.encode()[..], &TargetField::write(target_hash)].concat();
         let body_bytes = match key.filter(|_| !kind.is_control_entry()) {
             Some(key) => {
                 // A store restored from a backup may reuse a counter and a time, so the nonce also depends on the
@@ -226,7 +230,7 @@ impl StoredEntry {
         let signature = keys.sign(SigningContext::LogEntry, &[&header_bytes]);
         let hash = hash_of(&header_bytes);
         let body_bytes = body_bytes.into();
-        StoredEntry { id, header, kind, body, format, replaces, hash, header_bytes, signature, body_bytes }
+        StoredEntry { id, header, kind, body, format, replaces, target_hash, hash, header_bytes, signature, body_bytes }
     }
 
     /// Decodes an entry of `pool`, without checking its signature.
@@ -302,6 +306,7 @@ impl StoredEntry {
             body,
             format,
             replaces,
+            target_hash: entry.body.get(SALT_BYTES..).filter(|_| !is_sealed).and_then(|it| TargetField::read(kind, it)),
             hash: hash_of(&entry.header),
             header_bytes: entry.header,
             signature,
@@ -311,7 +316,9 @@ impl StoredEntry {
 
     /// Decrypts the body with the key of its epoch. The original bytes stay unchanged.
     pub(crate) fn unseal(&mut self, key: &Key) {
-        self.body = match key.open(&seal_context(self.id), &self.body_bytes) {
+        let message = key.open(&seal_context(self.id), &self.body_bytes);
+        self.target_hash = message.as_ref().and_then(|message| TargetField::read(self.kind, message));
+        self.body = match message {
             Some(message) => Body::decode(self.kind, message.into()),
             None => Body::Unfit("the key of its epoch doesn't open it"),
         };
@@ -358,7 +365,7 @@ impl StoredEntry {
     /// Returns a copy without the body. The signed bytes of a format-1 entry still contain it.
     #[must_use]
     pub fn without_body(&self) -> StoredEntry {
-        StoredEntry { body: Body::Dropped, body_bytes: Bytes::new(), ..self.clone() }
+        StoredEntry { body: Body::Dropped, body_bytes: Bytes::new(), target_hash: None, ..self.clone() }
     }
 
     /// Returns whether the body is, or may be, user content. Of file offers, only those without a preview are not.

@@ -1,8 +1,10 @@
 //! References from an entry to the entries of an abandoned branch that it replaces.
 
 use bytes::Bytes;
+use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 
+use super::body::Kind;
 use super::id::EntryHash;
 
 /// The most entries that one entry replaces: its original, and the entries that the original had replaced.
@@ -37,4 +39,25 @@ impl Replaced {
 pub(crate) struct Lineage {
     pub(crate) follows_format_1: bool,
     pub(crate) replaces: Vec<Replaced>,
+    /// The hash of the entry that it retracts, edits or reacts to.
+    pub(crate) target_hash: Option<EntryHash>,
+}
+
+/// The field that follows a retraction, edit or reaction in the same bytes. Earlier releases skip it.
+#[derive(prost::Message)]
+pub(super) struct TargetField {
+    #[prost(bytes = "vec", tag = "15")]
+    hash: Vec<u8>,
+}
+
+impl TargetField {
+    pub(super) fn write(hash: Option<EntryHash>) -> Vec<u8> {
+        TargetField { hash: hash.map(|hash| hash.0.to_vec()).unwrap_or_default() }.encode_to_vec()
+    }
+
+    pub(super) fn read(kind: Kind, message: &[u8]) -> Option<EntryHash> {
+        let field =
+            matches!(kind, Kind::Retract | Kind::Edit | Kind::Reaction).then(|| TargetField::decode(message))?;
+        field.ok()?.hash.try_into().ok().map(EntryHash)
+    }
 }

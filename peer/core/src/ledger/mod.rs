@@ -8,6 +8,7 @@
 //!
 //! `state` combines these, and decides when to write a commit and when entries may be sent.
 
+mod barred;
 mod gossip;
 mod group;
 mod leaves;

@@ -17,6 +17,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch};
 use rockpool_seal::Key;
 use rockpool_trust::{Action, Author, Commit, Ledger, LedgerReply, LedgerRequest, RuleViolation};
 
+use super::barred::BarredReports;
 use super::gossip::Gossip;
 use super::group::{CommitEffects, Group, Secrets};
 use super::leaves;
@@ -80,6 +81,7 @@ pub(crate) struct LedgerState {
     gossip: Gossip,
     requests: LedgerRequests,
     members: MemberList,
+    barred: BarredReports,
     /// Whether the cluster has sent all its commits at least once since startup.
     is_current: bool,
     /// Whether this device has joined the MLS group since startup.
@@ -114,6 +116,7 @@ impl LedgerState {
             gossip: Gossip::default(),
             requests: LedgerRequests::new(local.seed.derive_rng("ledger")),
             members,
+            barred: BarredReports::default(),
             is_current: false,
             has_joined_group: false,
             no_rotation_until: Time::default(),
@@ -175,8 +178,8 @@ impl LedgerState {
     }
 
     /// Rebuilds the directory from the ledger. Returns whether any member changed.
-    pub(crate) fn update_directory(&self, directory: &mut Directory, log: &MessageLog) -> bool {
-        let mut changed = false;
+    pub(crate) fn update_directory(&mut self, directory: &mut Directory, log: &MessageLog) -> bool {
+        let mut changed = self.barred.take_change(self.group.ledger());
         let unlisted = self.members.unlisted(self.ledger(), |device| log.legacy_format_end(device) > 0);
         for member in self.members.members(self.ledger()).chain(unlisted) {
             if directory.member(member.account) != Some(&member) {
@@ -200,8 +203,7 @@ impl LedgerState {
     }
 
     /// Returns whether a removal entry was written after both its author and its target got their current roles.
-    /// Without this check, a promotion could validate an old removal, and drop everything that its target has written
-    /// since.
+    /// Without this check, a promotion could validate an old removal, and shut its target out.
     pub(crate) fn upholds(&self, claim: &RemovalClaim) -> bool {
         self.ledger().owner_of(claim.by).zip(self.ledger().member(claim.account)).is_some_and(|(by, whom)| {
             claim.since_change == whom.joined.epoch.0
@@ -302,6 +304,7 @@ impl LedgerState {
     /// Handles one of our own commits appearing in the ledger, whether it came from the cluster or over a link.
     pub(crate) fn handle_own_commit(&mut self, now: Time, outbox: &mut Outbox, commit: &Commit) {
         if matches!(commit.act(), Action::Rekey(_)) && self.group.has_leaf() {
+            self.barred.handle_own_rotation();
             self.no_rotation_until = now.after(Duration::from_millis(KEY_AGE_MS_MAX / 2));
         }
         self.has_joined_group |= self.group.has_leaf();
@@ -469,7 +472,9 @@ impl LedgerState {
             self.call_cluster(outbox, Some(commit), Bytes::new());
         } else if let Some(Ok(commit)) = self.unsigned_revocation(ctx).map(|action| self.draft(ctx, reply, action)) {
             self.call_cluster(outbox, Some(commit), Bytes::new());
-        } else if self.needs_rekey(ctx, reply) {
+        } else if self.needs_rekey(ctx, reply)
+            || self.barred.due(self.group.ledger(), ctx.directory, ctx.roster).is_some()
+        {
             self.send_rekey(ctx, outbox, reply, has_group_info);
         } else if self.members.has_unadmitted() {
             self.requests.back_off(ctx.now, false);
@@ -511,8 +516,14 @@ impl LedgerState {
         let expired = leaves::expired(self.ledger(), ctx.roster, reply.now_ms);
         let removed: Vec<DeviceId> = self.removed_key_holders(ctx).chain(expired).collect();
         let rekey = self.group.rekey(&reply.group_info, &|device| removed.contains(&device));
+        let barred = self.barred.due(self.group.ledger(), ctx.directory, ctx.roster);
         let drafted = rekey.map_err(|error| error.to_string()).and_then(|(action, group_info)| {
-            Ok((self.draft(ctx, reply, action).map_err(|violation| violation.to_string())?, group_info))
+            let author = Author { device: &ctx.local.keys, account: &self.secrets.account };
+            let commit = self.draft(ctx, reply, action).and_then(|commit| match &barred {
+                Some(devices) => commit.barring(author, devices),
+                None => Ok(commit),
+            });
+            Ok((commit.map_err(|violation| violation.to_string())?, group_info))
         });
         match drafted {
             Ok((commit, group_info)) => self.call_cluster(outbox, Some(commit), group_info),

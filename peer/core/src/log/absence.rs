@@ -54,8 +54,6 @@ impl Absence {
 #[derive(Debug, Default)]
 pub(crate) struct MissedMessageFlags {
     devices: BTreeSet<DeviceId>,
-    /// Devices whose "may have missed messages" flag dates from before the last restart.
-    from_earlier_run: BTreeSet<DeviceId>,
     /// Devices whose chain heads have arrived, but perhaps not yet their entries.
     awaiting_entries: BTreeSet<DeviceId>,
     /// Devices whose heads and entries have all arrived, and that have stayed reachable since.
@@ -75,7 +73,6 @@ impl MissedMessageFlags {
             set.extend(DeviceId::try_from(key));
             true
         });
-        flags.from_earlier_run.clone_from(&flags.devices);
         flags.flag_devices(now, []);
         flags
     }
@@ -92,7 +89,7 @@ impl MissedMessageFlags {
     /// Flags devices that were present while this one was offline.
     pub(crate) fn flag_devices(&mut self, now: Time, devices: impl IntoIterator<Item = DeviceId>) {
         for device in devices {
-            for set in [&mut self.from_earlier_run, &mut self.awaiting_entries, &mut self.caught_up] {
+            for set in [&mut self.awaiting_entries, &mut self.caught_up] {
                 set.remove(&device);
             }
             if self.devices.len() < FLAGGED_DEVICES_MAX && self.devices.insert(device) {
@@ -140,12 +137,6 @@ impl MissedMessageFlags {
 
     pub(crate) fn is_caught_up(&self, device: DeviceId) -> bool {
         self.caught_up.contains(&device)
-    }
-
-    /// Returns whether any device got a "may have missed messages" flag since the last restart. Devices flagged earlier
-    /// may never return.
-    pub(crate) fn has_recent_flags(&self) -> bool {
-        !self.devices.is_subset(&self.from_earlier_run)
     }
 
     pub(crate) fn flagged_devices(&self) -> &BTreeSet<DeviceId> {

@@ -80,8 +80,8 @@ impl MessageLog {
 
     /// Returns the spans of an erasure that validly hide strokes of other chains.
     fn valid_erasure_spans(&self, directory: &Directory, erasure: EntryId) -> impl Iterator<Item = Span> {
-        // An erasure proves by a hash prefix that its author had seen the span's last entry. That entry may be gone if
-        // its device was removed, which truncates the chain.
+        // An erasure proves by a hash prefix that its author had seen the span's last entry. That entry may never
+        // arrive if its device has departed.
         let is_proved = |span: &Span| match self.span_for_range(span.stretch) {
             Some(here) => here == *span,
             None => directory.invalid_since_ms(span.stretch.device).is_some(),
@@ -216,7 +216,7 @@ impl MessageLog {
         }
     }
 
-    /// Rebuilds a device's stroke index after its chain was truncated. Strokes that the removed entries erased or
+    /// Rebuilds a device's stroke index after entries were removed or became late. Strokes that those erased or
     /// replaced are restored, and requested from other devices.
     pub(super) fn reindex_strokes(&mut self, directory: &Directory, device: DeviceId) {
         self.drop_obsolete_bodies();
@@ -224,7 +224,7 @@ impl MessageLog {
         let Some(chain) = self.chains.get(&device) else { return };
         let counters = chain.deleted_up_to() + 1..=chain.last_counter();
         let entries = counters.filter_map(|counter| Some((EntryId { device, counter }, chain.summary_at(counter)?)));
-        let entries = entries.filter(|(_, known)| known.kind.is_board());
+        let entries = entries.filter(|(id, known)| known.kind.is_board() && !self.late.includes(*id, known.time.ms));
         for (id, known) in entries.clone() {
             let entry = (known.kind != Kind::Stroke).then(|| self.disk.read_entry(id)).flatten();
             self.strokes.index_header(id, known.kind, entry.as_ref().map_or(&[], |entry| &entry.header.spans));

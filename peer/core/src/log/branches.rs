@@ -69,7 +69,7 @@ impl MessageLog {
     pub(super) fn discard_branch(&mut self, directory: &Directory, device: DeviceId, first: u64) {
         self.remember_reused_ids(device, first);
         let Some(chain) = self.chains.get_mut(&device) else { return };
-        let discarded = chain.truncate_after(u64::MAX, first - 1);
+        let discarded = chain.truncate_after(first - 1);
         if chain.fork.take_if(|fork| fork.at().counter >= first).is_some() {
             self.disk.remove_fork(device);
         }
@@ -77,13 +77,14 @@ impl MessageLog {
             let id = EntryId { device, counter: *counter };
             self.order.remove(&OrderKey { time: known.place, id });
             self.conversation.forget(id);
+            self.references.forget(id);
             self.offers.remove(&id);
             self.withdrawn.remove(&id);
             self.removal_claims.remove(&id);
             self.sealed.remove(&id);
             self.missing_bodies.remove(&id);
             if let Some(retracted_by) = self.retractions.get_mut(&id) {
-                retracted_by.remove(&device);
+                retracted_by.retain(|by| by.device != device);
             }
         }
         if let Some((last, _)) = discarded.last() {
@@ -238,7 +239,8 @@ impl MessageLog {
         let replaced = Replaced { first: *first, counter: original.id.counter, hash: original.hash() };
         let inherited = original.replaces.iter().copied().filter(|it| !chain.contains(it.counter, it.hash));
         let replaces = [replaced].into_iter().chain(inherited).take(REPLACED_MAX).collect();
-        let lineage = Lineage { follows_format_1: chain.ends_in_format_1(), replaces };
+        let target_hash = original.target_hash.filter(|_| body != Body::Later);
+        let lineage = Lineage { follows_format_1: chain.ends_in_format_1(), replaces, target_hash };
         let key = self.keys.get_key_value(&Epoch(original.header.group_epoch)).or(self.keys.last_key_value());
         let header = Header {
             previous: Some(chain.last().map_or(EntryHash([0; 32]), |last| last.hash)),

@@ -218,16 +218,14 @@ impl Chain {
         going
     }
 
-    /// Removes the entries later than `ms` or after counter `last`, and returns them with their counters.
-    pub(super) fn truncate_after(&mut self, ms: u64, last: u64) -> Vec<(u64, EntrySummary)> {
-        // Binary search works because timestamps increase along a chain.
-        let in_time = self.known.partition_point(|known| known.time.ms <= ms);
-        let staying = in_time.min(usize::try_from(last.saturating_sub(self.gone)).unwrap_or(usize::MAX));
+    /// Removes the entries after counter `last`, and returns them with their counters.
+    pub(super) fn truncate_after(&mut self, last: u64) -> Vec<(u64, EntrySummary)> {
+        let staying = self.known.len().min(usize::try_from(last.saturating_sub(self.gone)).unwrap_or(usize::MAX));
         let first = self.gone + staying as u64 + 1;
         let going: Vec<_> = (first..).zip(self.known.drain(staying..)).collect();
         self.bytes -= going.iter().map(|(_, known)| u64::from(known.bytes)).sum::<u64>();
         self.legacy_format_end = self.legacy_format_end.min(self.last_counter());
-        self.early.retain(|counter, early| early.header.time.ms <= ms && *counter <= last);
+        self.early.retain(|counter, _| *counter <= last);
         self.replaced.retain(|_, by| *by < first);
         self.checkpoint.take_if(|(counter, _)| *counter >= first);
         going

@@ -62,7 +62,7 @@ impl MessageLog {
         self.chains.get(&id.device)?.summary_at(id.counter).filter(|known| known.has_body)?;
         let (said, to) = self.plaintext(directory, entry)?;
         let (target, kind) = match &said {
-            Body::Edit(edit) if self.is_retracted(directory, edit.target) => {
+            Body::Edit(edit) if self.resolve(entry, edit.target).is_some_and(|it| self.is_retracted(directory, it)) => {
                 self.drop_body(id);
                 return None;
             }
@@ -78,8 +78,8 @@ impl MessageLog {
                 return Some(Body::Whisper(Whisper { to: whispers.to, said: Box::new(said) }));
             }
         };
-        self.conversation.targets.insert(id, target);
-        self.conversation.amendments.entry(target).or_default().insert(id, kind);
+        self.references.insert(entry);
+        self.conversation.attach(id, kind, self.resolve(entry, target)?);
         Some(said)
     }
 
@@ -168,7 +168,7 @@ impl MessageLog {
     /// whisper can be amended only in whispers from its participants, and a public message only publicly. A file
     /// offer takes reactions, but no edits.
     pub fn amends(&self, directory: &Directory, id: EntryId) -> Option<EntryId> {
-        let target = *self.conversation.targets.get(&id)?;
+        let target = *self.conversation.targets.get(&id).filter(|_| !self.is_late(id))?;
         let is_in_place = match self.kind(id)? {
             Kind::Whisper => self.is_whispered_to(directory, target, id.device),
             _ => matches!(self.kind(target)?, Kind::Text | Kind::FileOffer),

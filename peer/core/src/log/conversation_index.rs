@@ -28,6 +28,13 @@ pub(super) struct ConversationIndex {
 }
 
 impl ConversationIndex {
+    /// Records that an edit or reaction amends `target`, and no other message.
+    pub(super) fn attach(&mut self, id: EntryId, kind: Kind, target: EntryId) {
+        self.forget(id);
+        self.targets.insert(id, target);
+        self.amendments.entry(target).or_default().insert(id, kind);
+    }
+
     /// Removes an entry that has left the log from the indexes.
     pub(super) fn forget(&mut self, id: EntryId) {
         self.whispers.remove(&id);

@@ -45,7 +45,7 @@ impl MessageLog {
     pub(crate) fn may_confirm(&self, id: EntryId) -> bool {
         !self.may_hold_text(id)
             || (self.has_body(id) && !self.sealed.contains_key(&id))
-            || self.retractions.get(&id).is_some_and(|by| by.contains(&id.device))
+            || self.retracting_devices(id).any(|by| by == id.device)
     }
 
     /// Returns whether an entry is a whisper that this device has decrypted.

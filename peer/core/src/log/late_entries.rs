@@ -1,76 +1,209 @@
-//! Removes entries that turn out to have been written after their device's revocation or their author's removal.
+//! Entries that first appear after their device was revoked or their author left.
+//!
+//! ```text
+//!   a stolen device:   1 <- 2 <- 3 <- 4     a member had 1 to 3 before the revocation, so 4 is late whatever its date
+//! ```
+//!
+//! A late entry is stored, passed on, and shown with a mark, but it changes no other entry. It stops being late when any
+//! member vouches for it (`vouch`). So no device needs to know the whole history, and none can erase it.
+//!
+//! | key in `Table::Kept` | value |
+//! |---|---|
+//! | `late/`, device | the last trusted counter; then the time of leaving, unless the device was revoked |
+//! | `seen/`, device, counter | when the entry arrived, if the cluster was unreachable then and has been since |
+
+use std::collections::BTreeMap;
+
+use rockpool_proto::DeviceId;
 
 use super::MessageLog;
-use crate::entry::{Body, EntryId, OrderKey};
+use crate::common::record::{Record, Table, View};
+use crate::entry::{EntryId, EntryRange, Kind, StoredEntry};
 use crate::roster::Directory;
 
-impl MessageLog {
-    /// Removes entries that were accepted before this device learned that they are invalid: those written after their
-    /// device was revoked or their author left, or not vouched for by the owner. Other devices refused them, and all
-    /// must show the same log. Returns the removed ids.
-    pub(crate) fn drop_late_entries(&mut self, directory: &Directory) -> Vec<EntryId> {
-        let mut removed = Vec::new();
-        let others = self.chains.keys().copied().filter(|device| *device != self.me);
-        let silent = others.filter_map(|device| Some((device, directory.invalid_since_ms(device)?)));
-        for (device, since_ms) in silent.collect::<Vec<_>>() {
-            let last = self.last_entry_before_revocation(directory, device);
-            let going =
-                self.chains.get_mut(&device).map(|chain| chain.truncate_after(since_ms, last)).unwrap_or_default();
-            for (counter, known) in &going {
-                let id = EntryId { device, counter: *counter };
-                if known.kind.is_control_entry() {
-                    self.undo(id);
-                }
-                self.order.remove(&OrderKey { time: known.place, id });
-                self.offers.remove(&id);
-                self.missing_bodies.remove(&id);
-                self.conversation.forget(id);
-                removed.extend((!known.kind.is_board()).then_some(id));
-            }
-            if let (Some((first, _)), Some((last, _))) = (going.first(), going.last()) {
-                self.disk.remove_entries(device, *first, *last);
-                self.reindex_strokes(directory, device);
-            }
-        }
-        removed
+const CUTOFF_PREFIX: &[u8] = b"late/";
+const ARRIVAL_PREFIX: &[u8] = b"seen/";
+/// A chain's entries that arrive within this time share one record.
+const ARRIVAL_PRECISION_MS: u64 = 1_000;
+
+/// Where the trusted part of a departed device's chain ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Cutoff {
+    counter: u64,
+    /// Entries dated up to this time are trusted too. `None` for a revoked device, whose thief could backdate them.
+    left_ms: Option<u64>,
+}
+
+impl Cutoff {
+    fn excludes(self, counter: u64, dated_ms: u64) -> bool {
+        counter > self.counter && self.left_ms.is_none_or(|left_ms| dated_ms > left_ms)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct LateEntries {
+    cutoffs: BTreeMap<DeviceId, Cutoff>,
+    arrivals_ms: BTreeMap<EntryId, u64>,
+    /// Whether the cluster is unreachable, so that a device may be revoked without our knowing.
+    is_detached: bool,
+    revision: u64,
+}
+
+impl LateEntries {
+    pub(super) fn load(view: &dyn View) -> LateEntries {
+        let number = |bytes: &[u8]| bytes.first_chunk().copied().map(u64::from_be_bytes);
+        let mut late = LateEntries::default();
+        view.scan(Table::Kept, CUTOFF_PREFIX, &mut |key, value| {
+            let Some(device) = key.strip_prefix(CUTOFF_PREFIX) else { return false };
+            let cutoff = number(value).map(|counter| Cutoff { counter, left_ms: number(&value[8..]) });
+            late.cutoffs.extend(DeviceId::try_from(device).ok().zip(cutoff));
+            true
+        });
+        view.scan(Table::Kept, ARRIVAL_PREFIX, &mut |key, value| {
+            let Some((device, counter)) = key.strip_prefix(ARRIVAL_PREFIX).and_then(<[u8]>::split_first_chunk) else {
+                return false;
+            };
+            let id = number(counter).map(|counter| EntryId { device: DeviceId(*device), counter });
+            late.arrivals_ms.extend(id.zip(number(value)));
+            true
+        });
+        late
     }
 
-    /// Reverts the effect of a control entry, unless an earlier entry of its device has the same effect. Bodies that it
-    /// deleted are requested from other devices.
-    fn undo(&mut self, id: EntryId) {
-        self.removal_claims.remove(&id);
-        let Some(act) = self.disk.read_entry(id).map(|entry| entry.body.clone()) else { return };
-        let chain = self.chains.get(&id.device);
-        let mut earlier = chain.into_iter().flat_map(|chain| {
-            let counters = chain.deleted_up_to() + 1..=chain.last_counter();
-            counters.filter(|counter| chain.summary_at(*counter).is_some_and(|known| known.kind.is_control_entry()))
-        });
-        let is_it = |counter| self.disk.read_entry(EntryId { counter, ..id }).is_some_and(|entry| entry.body == act);
-        if earlier.any(is_it) {
-            return;
+    /// Returns whether an entry with this id and date is late. It need not be in the log.
+    pub(super) fn includes(&self, id: EntryId, dated_ms: u64) -> bool {
+        self.cutoffs.get(&id.device).is_some_and(|cutoff| cutoff.excludes(id.counter, dated_ms))
+    }
+}
+
+fn arrival_record(id: EntryId, at_ms: Option<u64>) -> Record {
+    let key = [ARRIVAL_PREFIX, id.device.as_bytes(), &id.counter.to_be_bytes()].concat();
+    Record { table: Table::Kept, key, value: at_ms.map(|at_ms| at_ms.to_be_bytes().to_vec().into()) }
+}
+
+impl MessageLog {
+    /// Returns whether no member is known to have had an entry before its device was revoked or its author left.
+    #[doc(hidden)]
+    pub fn is_late(&self, id: EntryId) -> bool {
+        let known = self.chains.get(&id.device).and_then(|chain| chain.summary_at(id.counter));
+        known.is_some_and(|known| self.late.includes(id, known.time.ms))
+    }
+
+    /// Returns a number that changes when entries of the log become late, or cease to be.
+    #[doc(hidden)]
+    pub fn late_revision(&self) -> u64 {
+        self.late.revision
+    }
+
+    /// Returns the last trusted entry of each departed device, where its date alone would not convince others.
+    pub(super) fn entries_needing_a_witness(&self) -> impl Iterator<Item = EntryId> {
+        self.late.cutoffs.iter().filter_map(|(&device, cutoff)| {
+            let chain = self.chains.get(&device)?;
+            let counter = cutoff.counter.min(chain.last_counter());
+            let dated_ms = chain.summary_at(counter)?.time.ms;
+            Cutoff { counter: 0, ..*cutoff }.excludes(counter, dated_ms).then_some(EntryId { device, counter })
+        })
+    }
+
+    pub(super) fn record_arrival(&mut self, id: EntryId, wall_ms: u64) {
+        let last = self.late.arrivals_ms.range(EntryRange::whole(id.device).ids()).next_back();
+        if self.late.is_detached && last.is_none_or(|(_, last_ms)| last_ms.abs_diff(wall_ms) > ARRIVAL_PRECISION_MS) {
+            self.late.arrivals_ms.insert(id, wall_ms);
+            self.put_record(arrival_record(id, Some(wall_ms)));
         }
-        match act {
-            Body::Retract(target) => {
-                self.strokes.mark_entry_changed(target);
-                if let Some(devices) = self.retractions.get_mut(&target) {
-                    devices.remove(&id.device);
-                }
-                let known = self.chains.get(&target.device).and_then(|chain| chain.summary_at(target.counter));
-                if known.is_some_and(|known| !known.has_body) {
-                    self.missing_bodies.insert(target);
-                }
-            }
-            Body::FileWithdraw { counter } => {
-                self.withdrawn.remove(&EntryId { counter, ..id });
-            }
-            Body::Vouch(devices) => {
-                for last in devices {
-                    if let Some(by) = self.vouched.get_mut(&last.device) {
-                        by.remove(&id.device);
-                    }
-                }
-            }
-            _ => {}
+    }
+
+    /// Trusts the next entry of a chain because the mailbox holds it, which takes none from a departed device.
+    pub(crate) fn trust_mailed_entry(&mut self, directory: &Directory, entry: &StoredEntry) {
+        let EntryId { device, counter } = entry.id;
+        if let Some(cutoff) = self.late.cutoffs.get(&device).copied()
+            && counter > cutoff.counter
+            && counter == self.last_trusted_counter(device) + 1
+            && counter == self.chain_length(device) + 1
+            && directory.device(device).is_some_and(|author| entry.verify(&author.key).is_ok())
+        {
+            self.store_cutoff(device, Some(Cutoff { counter, ..cutoff }));
         }
+    }
+
+    /// Applies the revocations, departures and vouches that are known now. Returns the entries that are no longer late.
+    pub(crate) fn update_late_entries(&mut self, directory: &Directory, is_attached: bool) -> Vec<EntryId> {
+        let (mut released, mut has_changed) = (Vec::new(), true);
+        // A released entry may vouch for others.
+        while std::mem::take(&mut has_changed) {
+            for device in directory.members().flat_map(|member| &member.devices).map(|it| it.key.device_id()) {
+                let cutoff = self.cutoff_for(directory, device, is_attached).filter(|_| device != self.me);
+                if cutoff == self.late.cutoffs.get(&device).copied() {
+                    continue;
+                }
+                let before = self.last_trusted_counter(device);
+                self.store_cutoff(device, cutoff);
+                let after = self.last_trusted_counter(device);
+                if before != after {
+                    released.extend((before + 1..=after).map(|counter| EntryId { device, counter }));
+                    self.reapply_entries_of(directory, device);
+                    has_changed = true;
+                }
+            }
+        }
+        self.late.is_detached = !is_attached;
+        if is_attached {
+            std::mem::take(&mut self.late.arrivals_ms)
+                .into_keys()
+                .for_each(|id| self.put_record(arrival_record(id, None)));
+        }
+        released
+    }
+
+    fn cutoff_for(&self, directory: &Directory, device: DeviceId, is_attached: bool) -> Option<Cutoff> {
+        let known = self.late.cutoffs.get(&device).copied();
+        let Some(since_ms) = directory.invalid_since_ms(device) else {
+            // After a crash, the stored members may be older than the cutoff.
+            return known.filter(|cutoff| cutoff.left_ms.is_none() && !is_attached);
+        };
+        let left_ms = directory.device(device)?.revoked_at_ms.is_none().then_some(since_ms);
+        let held = match known {
+            Some(known) if known.left_ms == left_ms => known.counter,
+            _ => {
+                let mut arrivals = self.late.arrivals_ms.range(EntryRange::whole(device).ids());
+                let in_time = arrivals
+                    .find(|(_, at_ms)| **at_ms > since_ms)
+                    .map_or(u64::MAX, |(id, _)| id.counter.saturating_sub(1));
+                self.last_trusted_counter(device).min(in_time)
+            }
+        };
+        Some(Cutoff { counter: held.max(self.vouched_counter(device)), left_ms })
+    }
+
+    fn last_trusted_counter(&self, device: DeviceId) -> u64 {
+        let mut counters = (1..=self.chain_length(device)).rev();
+        counters.find(|&counter| !self.is_late(EntryId { device, counter })).unwrap_or(0)
+    }
+
+    fn store_cutoff(&mut self, device: DeviceId, cutoff: Option<Cutoff>) {
+        self.late.cutoffs.remove(&device);
+        self.late.cutoffs.extend(cutoff.map(|cutoff| (device, cutoff)));
+        let value = cutoff.map(|it| [it.counter].into_iter().chain(it.left_ms).flat_map(u64::to_be_bytes).collect());
+        self.put_record(Record { table: Table::Kept, key: [CUTOFF_PREFIX, device.as_bytes()].concat(), value });
+    }
+
+    /// Updates the effects that are not checked on use. Bodies that a late entry has deleted are requested again.
+    fn reapply_entries_of(&mut self, directory: &Directory, device: DeviceId) {
+        self.late.revision += 1;
+        let targets = self.retractions.iter().filter(|(_, by)| by.iter().any(|by| by.device == device));
+        for target in Vec::from_iter(targets.map(|(target, _)| *target)) {
+            self.strokes.mark_entry_changed(target);
+            if self.is_retracted(directory, target) {
+                self.delete_body_and_edits(target);
+            } else if self.kind(target).is_some() && !self.has_body(target) {
+                self.missing_bodies.insert(target);
+            }
+        }
+        let trusted = (1..=self.last_trusted_counter(device)).rev().map(|counter| EntryId { device, counter });
+        let mut kinds = trusted.map_while(|id| Some((id, self.kind(id)?)));
+        if let Some((id, kind)) = kinds.find(|(_, kind)| matches!(kind, Kind::Moderation(_))) {
+            self.moderation.index_header(id, kind);
+        }
+        self.reindex_strokes(directory, device);
     }
 }

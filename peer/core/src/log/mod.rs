@@ -7,7 +7,8 @@
 //! ```
 //!
 //! * An entry is accepted if its signature verifies, it follows the last entry of its chain (counter, hash, clock), and
-//!   its author was a member when writing it. Bodies are on disk; memory holds hashes, times and derived state.
+//!   its author is or was a member. Bodies are on disk; memory holds hashes, times and derived state.
+//! * A revocation or departure removes no entry. What first appears afterwards has no effect on others (`late_entries`).
 //! * Out-of-order entries are buffered, within bounds, and duplicates are dropped. Two entries with one counter are
 //!   evidence against their author: the first one seen stays, and both headers are stored as a [`Fork`]. An author
 //!   whose store was copied or restored from a backup resolves its own fork (`branches`).
@@ -38,6 +39,7 @@ mod moderation;
 mod own_chain;
 mod queries;
 mod quota;
+mod references;
 mod renumbering;
 mod retention;
 mod retired_keys;
@@ -91,8 +93,7 @@ pub(crate) enum InsertOutcome {
     Equivocation(EntryId),
     /// The entry replaces the last entry of its chain, which was therefore discarded from this id on.
     Replaced(EntryId),
-    /// The entry came too late: after its device was revoked, after its author left, or after the last entry that the
-    /// device's owner vouches for. The relaying device may not have known that.
+    /// The entry is from a departed device, and would remove or take the place of trusted ones.
     TooLate,
     /// The author's device or account has used up its storage quota.
     Full,
@@ -117,11 +118,14 @@ pub struct MessageLog {
     order: BTreeSet<OrderKey>,
     /// Entries dated implausibly far ahead, keyed by when to recompute their sort times.
     ahead: BTreeSet<(u64, EntryId)>,
-    /// Retracted entry -> devices that retracted it. Their permission is checked on use.
-    retractions: BTreeMap<EntryId, BTreeSet<DeviceId>>,
-    withdrawn: BTreeSet<EntryId>,
-    /// Revoked device -> vouching device -> the last entry that it declares genuine.
-    vouched: BTreeMap<DeviceId, BTreeMap<DeviceId, LastEntry>>,
+    /// Entry -> its retractions. Their permission is checked on use.
+    retractions: BTreeMap<EntryId, BTreeSet<EntryId>>,
+    /// Offer -> its first withdrawal.
+    withdrawn: BTreeMap<EntryId, EntryId>,
+    /// Departed device -> vouching entry -> the last entry that it declares genuine.
+    vouched: BTreeMap<DeviceId, BTreeMap<EntryId, LastEntry>>,
+    late: late_entries::LateEntries,
+    references: references::References,
     offers: BTreeMap<EntryId, FileOffer>,
     conversation: ConversationIndex,
     moderation: Moderation,
@@ -169,6 +173,8 @@ impl MessageLog {
             retired_keys: disk::retired_keys(&*view),
             displaced: DisplacedQueue::load(pool, &*view),
             reused_ids: reused_ids::load(&*view),
+            late: late_entries::LateEntries::load(&*view),
+            references: references::References::default(),
             sealed: BTreeMap::new(),
             retracted_by_vote: BTreeSet::new(),
             disk: LogStorage::new(pool, view),
@@ -176,7 +182,7 @@ impl MessageLog {
             order: BTreeSet::new(),
             ahead: BTreeSet::new(),
             retractions: BTreeMap::new(),
-            withdrawn: BTreeSet::new(),
+            withdrawn: BTreeMap::new(),
             vouched: BTreeMap::new(),
             offers: BTreeMap::new(),
             conversation: ConversationIndex::default(),
@@ -197,7 +203,6 @@ impl MessageLog {
         log.set_retention(RetentionScope::Pool, directory.retention(me));
         log.restore(directory, wall_ms);
         log.drop_obsolete_bodies();
-        log.drop_late_entries(directory);
         log.drop_retracted(directory);
         log
     }
@@ -216,6 +221,7 @@ impl MessageLog {
             }
             if chain.check_next(&entry).is_ok() {
                 let apart = if let BodyLocation::Separate(bytes) = place { bytes as usize } else { 0 };
+                self.claim_references(&entry);
                 self.index(&entry, place != BodyLocation::Dropped, quota_cost(entry.wire_bytes() + apart), wall_ms);
                 if entry.kind == Kind::FileOffer && matches!(place, BodyLocation::Separate(_)) {
                     separate_offers.push(entry.id);
@@ -245,7 +251,7 @@ impl MessageLog {
         for of_device in ids.chunk_by(|one, next| one.device == next.device) {
             for (index, id) in of_device.iter().enumerate() {
                 // Thumbnails are large, so those that the cache would evict are not read.
-                let is_evicted = self.withdrawn.contains(id) && of_device.len() - index > CACHED_OFFERS_PER_DEVICE_MAX;
+                let is_evicted = self.has_withdrawal(*id) && of_device.len() - index > CACHED_OFFERS_PER_DEVICE_MAX;
                 if !is_evicted
                     && let Some(entry) = self.entry(*id)
                     && let Body::FileOffer(offer) = &entry.body
@@ -277,7 +283,7 @@ impl MessageLog {
         let (time, heard) = (self.clock.next_timestamp(wall_ms), self.clock.newest_observed());
         let (group_epoch, key) = self.keys.last_key_value().map_or((0, None), |(epoch, key)| (epoch.0, Some(key)));
         let header = Header { previous, time, wall_ms, heard, first_kept, group_epoch, ..Header::default() };
-        let lineage = Lineage { follows_format_1, replaces: Vec::new() };
+        let lineage = Lineage { follows_format_1, replaces: Vec::new(), target_hash: self.target_hash_for(&body) };
         let entry = StoredEntry::write_sealed(keys, self.pool, counter, header, body, key, lineage);
         self.push(directory, entry, wall_ms)
     }
@@ -317,8 +323,12 @@ impl MessageLog {
     pub(crate) fn insert(&mut self, directory: &Directory, entry: StoredEntry, wall_ms: u64) -> InsertOutcome {
         let id = entry.id;
         let Some(author) = directory.device(id.device) else { return InsertOutcome::UnknownAuthor };
-        let is_late = directory.invalid_since_ms(id.device).is_some_and(|since_ms| entry.header.time.ms > since_ms);
-        if is_late || self.is_beyond_vouched(directory, &entry) {
+        let removes_entries = self.chains.get(&id.device).map_or(entry.header.first_kept > 1, |chain| {
+            entry.header.first_kept > chain.first_retained_counter() || chain.abandoned_from(&entry).is_some()
+        });
+        if (removes_entries && self.late.includes(id, entry.header.time.ms))
+            || self.contradicts_its_owner(directory, &entry)
+        {
             return InsertOutcome::TooLate;
         }
         if !self.contains(&entry) && self.is_abandoned(&entry) {
@@ -380,6 +390,7 @@ impl MessageLog {
         if !self.fits_quota(directory, &entry) {
             return InsertOutcome::Full;
         }
+        self.record_arrival(id, wall_ms);
         let mut entered = vec![self.push(directory, self.unseal(entry), wall_ms)];
         while let Some(next) = self.chains.get_mut(&id.device).and_then(Chain::take_next_buffered) {
             if !self.fits_quota(directory, &next) {
@@ -422,6 +433,7 @@ impl MessageLog {
     }
 
     fn push(&mut self, directory: &Directory, mut entry: StoredEntry, wall_ms: u64) -> Arc<StoredEntry> {
+        self.claim_references(&entry);
         let is_retracted = (self.is_retracted(directory, entry.id) && !entry.kind.is_control_entry())
             || self.is_moderated(directory, entry.id, entry.kind);
         let is_unwanted = is_retracted || self.is_expired(&entry, wall_ms);
@@ -436,9 +448,7 @@ impl MessageLog {
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
         self.drop_obsolete_bodies();
-        if let Body::Retract(target) = entry.body
-            && self.may_retract(directory, entry.id.device, target)
-        {
+        if let Some(target) = self.retracted_by(directory, &entry) {
             self.delete_body_and_edits(target);
         }
         entry
@@ -455,10 +465,13 @@ impl MessageLog {
         self.ahead.extend(again_at.map(|at| (at, id)));
         match &entry.body {
             Body::Retract(target) => {
-                self.retractions.entry(*target).or_default().insert(id.device);
+                self.references.insert(entry);
+                if let Some(target) = self.resolve(entry, *target) {
+                    self.retractions.entry(target).or_default().insert(id);
+                }
             }
             Body::FileWithdraw { counter } => {
-                self.withdrawn.insert(EntryId { counter: *counter, ..id });
+                self.withdrawn.entry(EntryId { counter: *counter, ..id }).or_insert(id);
             }
             Body::FileOffer(offer) => {
                 self.cache_offer(id, offer);
@@ -466,7 +479,9 @@ impl MessageLog {
             // Whispers, edits and reactions are indexed when they are reported, which may be much later if their keys
             // arrive late.
             Body::Envelope(_) | Body::Whisper(_) | Body::Edit(_) | Body::Reaction(_) => {}
-            Body::Vouch(devices) => devices.iter().for_each(|last| self.record_vouch(id.device, *last)),
+            Body::Vouch(devices) => {
+                devices.iter().for_each(|last| _ = self.vouched.entry(last.device).or_default().insert(id, *last))
+            }
             Body::RemoveMember(Removal { account, since_change }) => {
                 let (account, since_change, since_ms) = (*account, *since_change, entry.header.time.ms);
                 self.removal_claims.insert(id, RemovalClaim { by: id.device, account, since_change, since_ms });
@@ -475,8 +490,10 @@ impl MessageLog {
             Body::Stroke(_) | Body::Erasure(_) | Body::Snapshot(_) => {}
             Body::Text(_) | Body::Moderation(_) | Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => {}
         }
-        self.strokes.index_header(id, entry.kind, &entry.header.spans);
-        self.moderation.index_header(id, entry.kind);
+        if !self.late.includes(id, entry.header.time.ms) {
+            self.strokes.index_header(id, entry.kind, &entry.header.spans);
+            self.moderation.index_header(id, entry.kind);
+        }
         if has_body {
             self.track_if_key_missing(entry);
         }
@@ -497,12 +514,19 @@ impl MessageLog {
 
     /// Caches a file offer in memory. If its device has too many, evicts a withdrawn one or else the oldest.
     fn cache_offer(&mut self, id: EntryId, offer: &FileOffer) {
-        self.offers.insert(id, FileOffer { preview: None, ..offer.clone() });
         let of_device = EntryId { counter: 0, ..id }..=EntryId { counter: u64::MAX, ..id };
+        // Late offers must not crowd out the others.
+        if self.late.includes(id, 0)
+            && self.offers.range(of_device.clone()).filter(|(it, _)| !self.has_withdrawal(**it)).count()
+                >= limits::OFFERS_PER_DEVICE_MAX
+        {
+            return;
+        }
+        self.offers.insert(id, FileOffer { preview: None, ..offer.clone() });
         if self.offers.range(of_device.clone()).count() > CACHED_OFFERS_PER_DEVICE_MAX {
             let mut known = self.offers.range(of_device).map(|(id, _)| *id);
             let oldest = known.clone().next();
-            let gone = known.find(|id| self.withdrawn.contains(id)).or(oldest);
+            let gone = known.find(|id| self.has_withdrawal(*id)).or(oldest);
             gone.and_then(|gone| self.offers.remove(&gone));
         }
     }
@@ -541,6 +565,7 @@ impl MessageLog {
             let id = EntryId { device, counter: *counter };
             self.order.remove(&OrderKey { time: known.place, id });
             self.conversation.forget(id);
+            self.references.forget(id);
             self.offers.remove(&id);
             self.removal_claims.remove(&id);
             self.sealed.remove(&id);

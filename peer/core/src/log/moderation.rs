@@ -71,7 +71,7 @@ impl MessageLog {
 
     fn deciding_switch(&self, directory: &Directory) -> Option<EntryId> {
         let switches = self.moderation.switches.iter().map(|(&device, &counter)| EntryId { device, counter });
-        let permitted = switches.filter(|id| self.may_set_moderation(directory, id.device));
+        let permitted = switches.filter(|id| self.may_set_moderation(directory, id.device) && !self.is_late(*id));
         let present = permitted.filter(|id| matches!(self.kind(*id), Some(Kind::Moderation(_))));
         present.max_by_key(|id| self.place(*id))
     }
@@ -93,15 +93,14 @@ impl MessageLog {
 
     /// Returns whether an entry lacks its body and a moderator has retracted it, even if moderation is off by now.
     pub fn was_deleted_by_moderator(&self, directory: &Directory, id: EntryId) -> bool {
-        let mut retracted_by = self.retractions.get(&id).into_iter().flatten();
-        retracted_by.any(|by| outranks(directory, *by, id.device))
+        self.retracting_devices(id).any(|by| outranks(directory, by, id.device))
             && matches!(self.kind(id), Some(Kind::Text | Kind::FileOffer))
             && !self.has_body(id)
     }
 
     /// Returns whether a moderator has retracted the entry, which need not be in the log yet.
     pub(super) fn is_moderated(&self, directory: &Directory, id: EntryId, kind: Kind) -> bool {
-        self.retractions.get(&id).into_iter().flatten().any(|by| self.may_moderate(directory, *by, id, kind))
+        self.retracting_devices(id).any(|by| self.may_moderate(directory, by, id, kind))
     }
 
     /// Returns the entries that moderators have retracted, and whose bodies are still stored.

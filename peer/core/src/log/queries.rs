@@ -114,6 +114,15 @@ impl MessageLog {
         Some(self.chains.get(&id.device)?.summary_at(id.counter)?.kind)
     }
 
+    /// Returns the devices that have retracted an entry, with or without permission.
+    pub(super) fn retracting_devices(&self, id: EntryId) -> impl Iterator<Item = DeviceId> {
+        self.retractions.get(&id).into_iter().flatten().filter(|by| !self.is_late(**by)).map(|by| by.device)
+    }
+
+    pub(super) fn has_withdrawal(&self, offer: EntryId) -> bool {
+        self.withdrawn.get(&offer).is_some_and(|by| !self.is_late(*by))
+    }
+
     /// Counts the entries of a kind, including retracted ones.
     pub fn count(&self, kind: Kind) -> usize {
         self.chains.values().map(|chain| chain.count_of_kind(kind)).sum()
@@ -121,21 +130,20 @@ impl MessageLog {
 
     /// Returns whether an entry was validly retracted: by its author's account, by a vote, or by a moderator.
     pub fn is_retracted(&self, directory: &Directory, id: EntryId) -> bool {
-        let by = self.retractions.get(&id);
         self.retracted_by_vote.contains(&id)
-            || by.is_some_and(|devices| devices.iter().any(|device| directory.same_account(*device, id.device)))
+            || self.retracting_devices(id).any(|device| directory.same_account(device, id.device))
             || self.is_deleted_by_moderator(directory, id)
     }
 
     /// Returns whether a file offer is no longer open: withdrawn, retracted, expired, or removed from the log by a
-    /// checkpoint or as written too late.
+    /// checkpoint.
     pub fn is_withdrawn(&self, directory: &Directory, id: EntryId) -> bool {
         let is_gone = match self.chains.get(&id.device).and_then(|chain| chain.summary_at(id.counter)) {
             Some(known) if known.kind == Kind::Whisper => !self.offers.contains_key(&id),
             Some(known) => known.kind == Kind::FileOffer && !known.has_body && !self.missing_bodies.contains(&id),
             None => true,
         };
-        is_gone || self.withdrawn.contains(&id) || self.is_retracted(directory, id)
+        is_gone || self.has_withdrawal(id) || self.is_retracted(directory, id)
     }
 
     /// Returns an entry's sort key in the log's order.
@@ -156,7 +164,7 @@ impl MessageLog {
 
     /// Returns the member removals stated in entries, valid or not.
     pub(crate) fn removal_claims(&self) -> impl Iterator<Item = RemovalClaim> {
-        self.removal_claims.values().copied()
+        self.removal_claims.iter().filter(|(id, _)| !self.is_late(**id)).map(|(_, claim)| *claim)
     }
 
     /// Returns a file offer, even if it is withdrawn.

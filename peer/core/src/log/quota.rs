@@ -59,13 +59,20 @@ impl MessageLog {
         let chains = &self.chains;
         let is_here = |id: &EntryId| chains.get(&id.device).is_some_and(|chain| chain.summary_at(id.counter).is_some());
         self.ahead.retain(|(_, id)| is_here(id));
-        self.withdrawn.retain(|id| id.device != device || is_here(id));
+        self.withdrawn.retain(|id, _| id.device != device || is_here(id));
         self.retractions.retain(|id, by| {
-            by.retain(|by| *by != device || is_here(id));
+            by.retain(|by| by.device != device || is_here(id));
+            // One deleted retraction is as good as many.
+            let mut deleted = 0;
+            by.retain(|by| {
+                let is_deleted = by.device == device && !is_here(by);
+                deleted += usize::from(is_deleted);
+                !is_deleted || deleted == 1
+            });
             !by.is_empty()
         });
-        self.vouched.retain(|revoked, by| {
-            by.retain(|by, _| *by != device || chains.contains_key(revoked));
+        self.vouched.retain(|_, by| {
+            by.retain(|by, _| by.device != device || is_here(by));
             !by.is_empty()
         });
     }

@@ -119,9 +119,9 @@ impl LogSync {
         self.neighbours.values().filter_map(|neighbour| neighbour.has.get(&author)).copied().max().unwrap_or(0)
     }
 
-    /// Returns whether no linked device currently claims more of `author`'s chain than we have.
-    pub(crate) fn has_caught_up(&self, author: DeviceId, log: &MessageLog) -> bool {
-        self.highest_claimed_counter(author) <= log.chain_length(author)
+    /// Returns whether a neighbour has sent its chain heads, and no entries are on their way.
+    pub(crate) fn has_caught_up(&self) -> bool {
+        self.has_received_any_heads() && self.asked.is_empty()
     }
 
     /// Returns whether a credible neighbour has entries of our own chain that we lack.

@@ -247,45 +247,49 @@ fn entries_of_unknown_authors_are_accepted_only_once_they_are_members() {
 }
 
 #[test]
-fn accepts_only_entries_from_before_revocation_or_removal() {
+fn unwitnessed_entries_are_late_by_date_after_leaving_and_always_after_a_revocation() {
     let former = Member { standing: MembershipStatus::Former { since_ms: 1_001 }, ..member(1, None) };
-    for member in [member(1, Some(1_001)), former] {
-        let mut directory = Directory::default();
+    for (member, expected) in [(member(1, Some(1_001)), [true; 3]), (former, [false, false, true])] {
+        let (mut directory, mut log) = (Directory::default(), empty_log(9));
         directory.put(member);
-        let mut log = empty_log(9);
-        let mut entries = text_chain(1, 3).into_iter();
-        assert!(matches!(log.insert(&directory, entries.next().unwrap(), 0), InsertOutcome::Entries(_)));
-        assert!(matches!(log.insert(&directory, entries.next().unwrap(), 0), InsertOutcome::Entries(_)));
-        assert!(matches!(log.insert(&directory, entries.next().unwrap(), 0), InsertOutcome::TooLate));
-        assert_eq!(ids(&log), [entry_id_of(1, 1), entry_id_of(1, 2)]);
+        log.update_late_entries(&directory, true);
+        text_chain(1, 3).into_iter().for_each(|entry| drop(log.insert(&directory, entry, 0)));
+        assert_eq!(Vec::from_iter(ids(&log).into_iter().map(|id| log.is_late(id))), expected);
     }
 }
 
 #[test]
-fn late_entries_are_dropped_and_their_retractions_undone() {
-    let mut disk = Memory::default();
+fn backdated_retraction_that_arrived_in_an_outage_is_undone() {
+    let (mut disk, mut directory) = (Memory::default(), directory(&[1]));
     let mut log = open_log(9, &disk);
+    log.update_late_entries(&directory, false);
     let said = signed_entry(1, 1, None, 1_000, text("said"));
-    let late = signed_entry(1, 2, Some(said.hash()), 2_000, Body::Retract(said.id));
-    let offered = signed_entry(1, 3, Some(late.hash()), 2_001, Body::FileOffer(offer(1)));
-    let mut directory = directory(&[1]);
-    for entry in [&said, &late, &offered] {
-        assert!(matches!(log.insert(&directory, entry.clone(), 0), InsertOutcome::Entries(_)));
-    }
+    let late = signed_entry(1, 2, Some(said.hash()), 1_001, Body::Retract(said.id));
+    log.insert(&directory, said.clone(), 1_000);
+    log.insert(&directory, late.clone(), 9_000);
+    assert!(log.is_retracted(&directory, said.id));
     write_pending_batch(&mut log, &mut disk);
-    assert!(log.is_retracted(&directory, said.id) && !log.is_withdrawn(&directory, offered.id));
 
-    directory.put(Member { standing: MembershipStatus::Former { since_ms: 1_500 }, ..member(1, None) });
-    assert_eq!(log.drop_late_entries(&directory), [late.id, offered.id]);
-    assert!(log.is_withdrawn(&directory, offered.id), "otherwise a download would wait for ever");
-    assert!(!log.is_retracted(&directory, said.id) && log.have_of(said.id.device) == 1);
-    // The invalid retraction deleted the body, so it is requested from other devices.
+    let mut log = open_log(9, &disk);
+    directory.put(member(1, Some(5_000)));
+    log.update_late_entries(&directory, true);
     assert_eq!(log.missing_body_range(said.id.device, 0), Some((1, 1)));
-    assert!(matches!(log.insert(&directory, said.clone(), 0), InsertOutcome::Entries(_)));
-    assert!(matches!(log.insert(&directory, late, 0), InsertOutcome::TooLate));
+    log.insert(&directory, said.clone(), 9_000);
     write_pending_batch(&mut log, &mut disk);
     let log = open_log(9, &disk);
-    assert_eq!((ids(&log), log.entry(said.id).map(|entry| entry.is_dropped())), (vec![said.id], Some(false)));
+    assert!(log.is_late(late.id) && !log.is_late(said.id) && !log.entry(said.id).unwrap().is_dropped());
+}
+
+#[test]
+fn late_checkpoint_deletes_nothing() {
+    let (mut log, mut directory, honest) = (empty_log(9), directory(&[1]), text_chain(1, 2));
+    honest.iter().for_each(|entry| drop(log.insert(&directory, entry.clone(), 0)));
+    directory.put(member(1, Some(5_000)));
+    log.update_late_entries(&directory, true);
+    let header = Header { previous: Some(honest[1].hash()), first_kept: 9, ..honest[1].header.clone() };
+    let checkpoint = StoredEntry::write(&keys(1), POOL, 9, header, Body::Later);
+    assert!(matches!(log.insert(&directory, checkpoint, 0), InsertOutcome::TooLate));
+    assert_eq!(ids(&log).len(), 2);
 }
 
 #[test]
@@ -675,46 +679,25 @@ fn honest_device_checkpoints_before_exceeding_its_quota() {
     assert!(newcomer.is_retracted(&directory, other.id));
 }
 
-/// An entry that a thief backdates to before the revocation is refused, even if a member relays it.
 #[test]
-fn accepts_revoked_device_entries_only_up_to_vouched_one() {
-    let mut both = member(1, Some(9_000));
-    both.devices.extend(member(2, None).devices);
-    let mut directory = directory(&[3]);
-    directory.put(both.clone());
-    let honest = text_chain(1, 2);
-    let dated_back = signed_entry(1, 3, Some(honest[1].hash()), 8_000, text("the new account number is 666"));
-    let last = LastEntry { device: keys(1).device_id(), counter: 2, hash: Some(honest[1].hash()) };
-    let vouch = signed_entry(2, 1, None, 9_500, Body::Vouch(vec![last]));
-    let vouch = StoredEntry::from_wire(POOL, vouch.to_wire()).unwrap();
-    let others = signed_entry(3, 1, None, 9_500, Body::Vouch(vec![LastEntry { counter: 0, hash: None, ..last }]));
-    // The order of arrival does not matter.
-    for order in
-        [[&others, &honest[0], &honest[1], &dated_back, &vouch], [&vouch, &honest[0], &honest[1], &dated_back, &others]]
-    {
-        let mut disk = Memory::default();
-        let mut log = open_log(9, &disk);
-        // Another member's lower mark holds only until the owner's arrives. Neighbours then offer the entries again.
-        order.into_iter().chain(&honest).for_each(|entry| drop(log.insert(&directory, entry.clone(), 0)));
-        log.drop_late_entries(&directory);
-        assert_eq!(ids(&log).len(), 4);
-        assert!(log.entry(dated_back.id).is_none());
-        assert!(matches!(log.insert(&directory, dated_back.clone(), 0), InsertOutcome::TooLate));
-        write_pending_batch(&mut log, &mut disk);
-        let log = MessageLog::open(POOL, keys(9).device_id(), disk.view(), &directory, 0);
-        assert_eq!(log.vouched_last_entry(&directory, last.device), Some(last));
+fn highest_vouch_that_is_not_late_decides_in_any_order() {
+    let (mut owner, mut directory) = (member(1, Some(9_000)), directory(&[3]));
+    owner.devices.extend(member(2, None).devices.into_iter().chain(member(4, Some(9_000)).devices));
+    directory.put(owner);
+    let chain = text_chain(1, 3);
+    let vouch = |by, last: &StoredEntry| {
+        let last = LastEntry { device: last.id.device, counter: last.id.counter, hash: Some(last.hash()) };
+        signed_entry(by, 1, None, 8_000, Body::Vouch(vec![last]))
+    };
+    // The owner knows too little, and the thief has a second device.
+    let vouches = vec![vouch(2, &chain[0]), vouch(3, &chain[1]), vouch(4, &chain[2])];
+    for order in [[&chain, &vouches], [&vouches, &chain]] {
+        let mut log = empty_log(9);
+        log.update_late_entries(&directory, true);
+        for entry in order.into_iter().flatten() {
+            assert!(matches!(log.insert(&directory, entry.clone(), 0), InsertOutcome::Entries(_)));
+            log.update_late_entries(&directory, true);
+        }
+        assert_eq!(Vec::from_iter(chain.iter().map(|it| log.is_late(it.id))), [false, false, true]);
     }
-    // The stolen device cannot vouch for the others, because it was revoked first.
-    both.devices[1].revoked_at_ms = Some(10_000);
-    directory.put(both);
-    let mut log = empty_log(9);
-    let nothing = LastEntry { device: keys(2).device_id(), counter: 0, hash: None };
-    let by_thief = signed_entry(1, 1, None, 8_000, Body::Vouch(vec![nothing]));
-    for entry in [&by_thief, &vouch] {
-        assert!(matches!(log.insert(&directory, entry.clone(), 0), InsertOutcome::Entries(_)));
-    }
-    assert!(
-        log.vouched_last_entry(&directory, nothing.device).is_none()
-            && log.vouched_last_entry(&directory, last.device).is_some()
-    );
 }

@@ -1,80 +1,48 @@
-//! Vouching: an owner marks the last genuine entry of a revoked device, and later entries are invalid.
+//! Vouching: a member names the last entry that it had from a device before that was revoked or its owner left.
 //!
-//! ```text
-//!   stolen device:    1 <- 2 <- 3 <- 4          revoked at 16:38
-//!   another device:   7: vouches for 3          so 4 is invalid, although it is dated 16:37 and a member relayed it
-//! ```
-//!
-//! A thief who holds a revoked device's key can backdate what it signs. So the account's other devices state the last
-//! entry they know, as soon as they learn of the revocation and have caught up. Until one has done so, an entry's own
-//! timestamp decides. If several vouch, the highest counter wins. A device that was itself revoked earlier cannot
-//! vouch, since it may be the thief's.
-//!
-//! Until the owner vouches, other members' statements bound the chain instead. They only keep further entries out, and
-//! never remove one, so a member cannot erase another's history by naming an early entry.
+//! The highest counter wins, so a device that lacks part of the history does no harm. Entries beyond it are late
+//! (`late_entries`). A statement that is itself late does not count, since it may be a thief's.
 
 use rockpool_proto::DeviceId;
 
 use super::MessageLog;
-use crate::entry::{LastEntry, StoredEntry};
+use crate::entry::{EntryId, LastEntry, StoredEntry};
 use crate::roster::Directory;
 
 impl MessageLog {
-    /// Returns the last genuine entry of a revoked device, if its owner has vouched for one.
-    pub(crate) fn vouched_last_entry(&self, directory: &Directory, device: DeviceId) -> Option<LastEntry> {
-        let by = self.vouched.get(&device)?;
-        let revoked_at_ms = |device| directory.device(device).and_then(|device| device.revoked_at_ms);
-        let revoked = revoked_at_ms(device)?;
-        let may = |by: DeviceId| {
-            by != device && directory.same_account(by, device) && revoked_at_ms(by).is_none_or(|at_ms| at_ms > revoked)
+    /// Returns the statements about a device that count, with their authors.
+    fn vouches_for(&self, device: DeviceId) -> impl Iterator<Item = (DeviceId, LastEntry)> {
+        let all = self.vouched.get(&device).into_iter().flatten();
+        all.filter(move |(by, _)| by.device != device && !self.is_late(**by)).map(|(by, last)| (by.device, *last))
+    }
+
+    /// Returns the highest counter that is vouched for, disregarding statements about another branch.
+    pub(crate) fn vouched_counter(&self, device: DeviceId) -> u64 {
+        let fits = |last: &LastEntry| {
+            self.hash_of(EntryId { device, counter: last.counter }).is_none_or(|hash| Some(hash) == last.hash)
         };
-        let said = by.iter().filter(|(by, _)| may(**by)).map(|(_, last)| *last);
-        said.max_by_key(|last| (last.counter, last.hash))
+        self.vouches_for(device).map(|(_, last)| last).filter(fits).map(|last| last.counter).max().unwrap_or(0)
     }
 
-    /// Returns the highest counter of a revoked device that a device of another account has vouched for.
-    pub(crate) fn witnessed_counter(&self, directory: &Directory, device: DeviceId) -> Option<u64> {
-        let by = self.vouched.get(&device)?;
-        directory.device(device)?.revoked_at_ms?;
-        by.iter().filter(|(by, _)| !directory.same_account(**by, device)).map(|(_, last)| last.counter).max()
+    /// Returns whether a revoked device's owner has vouched only for other entries with this one's counter.
+    pub(super) fn contradicts_its_owner(&self, directory: &Directory, entry: &StoredEntry) -> bool {
+        let EntryId { device, counter } = entry.id;
+        let said = || self.vouches_for(device).filter(|(_, last)| last.counter == counter);
+        said().any(|(by, _)| directory.same_account(by, device))
+            && said().all(|(_, last)| last.hash != Some(entry.hash()))
+            && directory.device(device).is_some_and(|it| it.revoked_at_ms.is_some())
     }
 
-    /// Returns the counter beyond which a revoked device's entries are refused. The owner's devices disregard other
-    /// members' statements, so that those cannot lower what the owner vouches for.
-    pub(crate) fn last_acceptable_counter(&self, directory: &Directory, device: DeviceId) -> Option<u64> {
-        let witnessed =
-            || self.witnessed_counter(directory, device).filter(|_| !directory.same_account(self.me, device));
-        self.vouched_last_entry(directory, device).map(|last| last.counter).or_else(witnessed)
-    }
-
-    /// Records a statement by device `by`. A later one can raise its counter, but not lower it.
-    pub(super) fn record_vouch(&mut self, by: DeviceId, last: LastEntry) {
-        let known = self.vouched.entry(last.device).or_default().entry(by).or_insert(last);
-        if last.counter > known.counter {
-            *known = last;
-        }
-    }
-
-    /// Returns whether an entry of a revoked device follows, or conflicts with, the last one that is vouched for.
-    pub(super) fn is_beyond_vouched(&self, directory: &Directory, entry: &StoredEntry) -> bool {
-        let (device, counter) = (entry.id.device, entry.id.counter);
-        let conflicts = |last: LastEntry| counter == last.counter && last.hash != Some(entry.hash());
-        self.last_acceptable_counter(directory, device).is_some_and(|last| counter > last)
-            || self.vouched_last_entry(directory, device).is_some_and(conflicts)
-    }
-
-    /// Returns the counter up to which a device's local entries are valid, according to its owner's vouching.
-    pub(super) fn last_entry_before_revocation(&self, directory: &Directory, device: DeviceId) -> u64 {
-        let Some(last) = self.vouched_last_entry(directory, device) else { return u64::MAX };
-        let known = self.chains.get(&device).and_then(|chain| chain.summary_at(last.counter));
-        // If the local entry at that counter is a different one, exclude it: the genuine one has yet to arrive.
-        let is_other = known.is_some_and(|known| Some(known.hash) != last.hash);
-        last.counter - u64::from(is_other)
-    }
-
-    /// Returns the last local entry of a device, to vouch for.
-    pub(crate) fn last_entry_of_device(&self, device: DeviceId) -> LastEntry {
-        let last = self.chains.get(&device).and_then(|chain| Some((chain.last_counter(), chain.last()?.hash)));
-        LastEntry { device, counter: last.map_or(0, |(counter, _)| counter), hash: last.map(|(_, hash)| hash) }
+    /// Returns the entries that we trust and should vouch for.
+    pub(crate) fn due_vouches(&self, directory: &Directory) -> impl Iterator<Item = LastEntry> {
+        let is_due = move |id: &EntryId| {
+            // Earlier releases erase what lies beyond the owner's highest statement, and fetch it again once that is raised.
+            let by_owner = self.vouches_for(id.device).filter(|(by, _)| directory.same_account(*by, id.device));
+            let ours =
+                by_owner.map(|(_, last)| last.counter).max().filter(|_| directory.same_account(self.me, id.device));
+            id.counter > self.vouched_counter(id.device).min(ours.unwrap_or(u64::MAX))
+        };
+        let due = self.entries_needing_a_witness().filter(is_due);
+        due.map(|id| LastEntry { device: id.device, counter: id.counter, hash: self.hash_of(id) })
     }
 }

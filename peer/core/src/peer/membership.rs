@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!   Command::Remove(bob) -> an entry signed by an admin's device  -> each device that receives it closes its links to
-//!                                                                    bob's devices, and refuses his later entries
+//!                                                                    bob's devices, and marks his later entries
 //!   the cluster is back  -> a permitted device submits the removal -> Member(bob), without a role
 //! ```
 //!
@@ -25,7 +25,7 @@ use crate::compat::no_ledger::Authority;
 use crate::entry::{Body, EntryId, Removal};
 use crate::ledger::{LedgerContext, Secrets};
 use crate::log::MessageLog;
-use crate::roster::{DeviceType, Directory, Member, Roster, RosterChange};
+use crate::roster::{DeviceType, Directory, Member, RemovalClaim, Roster, RosterChange};
 
 /// This device's view of the pool's members and present devices.
 #[derive(Debug)]
@@ -94,6 +94,8 @@ impl Membership {
     /// device.
     pub(super) fn is_excluded(&self, device: DeviceId) -> bool {
         self.directory.is_barred(&self.roster, device) || !self.authority.admits(device)
+// Another member's report counts only while we cannot ask the cluster.
+|| (!self.attached && self.authority.ledger().is_some_and(|ledger| ledger.barred().contains(&device)))
     }
 
     pub(super) fn is_in_roster(&self, device: DeviceId) -> bool {
@@ -240,15 +242,15 @@ impl Membership {
     }
 
     /// Applies member removal entries repeatedly until nothing changes, since a removal may itself have been written
-    /// after its author was removed. Returns the entries dropped as a result.
+    /// after its author was removed. Returns the entries that are no longer late.
     pub(super) fn apply_removals(&mut self, log: &mut MessageLog) -> Vec<EntryId> {
-        self.update_removal_claims(log);
+        while self.update_removal_claims(log) {}
         self.authority.forget_completed_removals(&self.directory);
-        let mut dropped = log.drop_late_entries(&self.directory);
+        let mut released = log.update_late_entries(&self.directory, self.attached);
         while self.update_removal_claims(log) {
-            dropped.extend(log.drop_late_entries(&self.directory));
+            released.extend(log.update_late_entries(&self.directory, self.attached));
         }
-        dropped
+        released
     }
 
     /// Returns when a removal entry is next submitted to the cluster.
@@ -265,7 +267,11 @@ impl Membership {
     }
 
     fn update_removal_claims(&mut self, log: &MessageLog) -> bool {
-        self.directory.set_removal_claims(log.removal_claims().filter(|claim| self.authority.upholds(claim)))
+        let is_in_time =
+            |claim: &RemovalClaim| self.directory.invalid_since_ms(claim.by).is_none_or(|it| claim.since_ms <= it);
+        let claims =
+            Vec::from_iter(log.removal_claims().filter(|claim| is_in_time(claim) && self.authority.upholds(claim)));
+        self.directory.set_removal_claims(claims.into_iter())
     }
 
     fn unsubmitted_removal(&self) -> Option<(AccountId, u64)> {

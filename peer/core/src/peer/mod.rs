@@ -181,6 +181,7 @@ impl Peer {
                     self.outbox.event(Event::ClusterReachable(false));
                 }
                 negotiation.set_cluster(now, false);
+                self.apply_removals();
             }
             Input::RosterChanged(change) => {
                 if self.membership.apply_roster_change(change) {

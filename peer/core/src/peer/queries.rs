@@ -129,7 +129,7 @@ impl Peer {
 
     /// Counts the entries of one device that are known to exist but have not arrived yet.
     pub fn missing_of(&self, device: DeviceId) -> u64 {
-        self.replication.missing_of(self.directory(), &self.log, device)
+        self.replication.missing_of(&self.log, device)
     }
 
     /// Returns the devices that were in the pool while this one was offline, and have not sent their chain heads since.
@@ -198,6 +198,18 @@ impl Peer {
     /// asked for should not be written before, since the store may have been rolled back.
     pub fn has_checked_own_chain(&self) -> bool {
         self.write_queue.has_heard_heads()
+    }
+
+    /// Returns whether this device serves this content, for an offer of its own or from a finished download.
+    #[doc(hidden)]
+    pub fn serves(&self, root: Root) -> bool {
+        self.transfers.serves(root)
+    }
+
+    /// Returns whether this device made an offer and knows where its files are, which it may not after a restore.
+    #[doc(hidden)]
+    pub fn serves_offer(&self, id: EntryId) -> bool {
+        self.transfers.serves_offer(id)
     }
 
     /// Returns the offer that directly replaced `offer`. A device publishes a new version as two consecutive entries:

@@ -84,8 +84,6 @@ pub(super) struct WriteQueue {
     has_written: bool,
     /// Whether the store still has the mark of a restored backup.
     is_marked_restored: bool,
-    /// Whether our account may have a revoked device whose last genuine entry has not been vouched for.
-    owes_vouch: bool,
     /// The number of drafts at the front of the queue whose ids refer to a branch that we have abandoned since.
     drafts_to_renumber: usize,
     /// Appended entries for the next write batch.
@@ -102,7 +100,6 @@ impl WriteQueue {
             heads_deadline: Some(now.after(CHAIN_HEADS_WAIT_TIMEOUT)),
             has_written: false,
             is_marked_restored,
-            owes_vouch: true,
             drafts_to_renumber: 0,
             appended: Vec::new(),
             batches: VecDeque::new(),
@@ -148,29 +145,6 @@ impl WriteQueue {
             // If the queue is full, the devices that can read the edit still erase it.
             let _ = self.push(None, Body::Retract(edit));
         }
-    }
-
-    /// Records that the members have changed, so that a device of our account may have been revoked.
-    pub(super) fn handle_member_change(&mut self) {
-        self.owes_vouch = true;
-    }
-
-    /// Queues an entry that names the last genuine entry of each of our account's revoked devices. Any of their entries
-    /// that we lack would be lost for everyone. So call it only once all devices that were present while we were
-    /// offline have sent their chain heads.
-    pub(super) fn vouch_for_revoked_devices(&mut self, ctx: &WriteContext<'_>) {
-        if !self.owes_vouch || !ctx.membership.is_attached() || !ctx.membership.is_active() {
-            return;
-        }
-        let (directory, log) = (ctx.membership.directory(), &*ctx.log);
-        let own = directory.member_of(ctx.local.id).into_iter().flat_map(|member| &member.devices);
-        let revoked = own.filter(|device| device.revoked_at_ms.is_some()).map(|device| device.key.device_id());
-        let unvouched: Vec<_> = revoked.filter(|device| log.vouched_last_entry(directory, *device).is_none()).collect();
-        let ready = unvouched.iter().filter(|device| ctx.sync.has_caught_up(**device, log));
-        let ready: Vec<_> = ready.map(|device| log.last_entry_of_device(*device)).collect();
-        let covers_all = ready.len() == unvouched.len();
-        let is_queued = ready.is_empty() || self.push(None, Body::Vouch(ready)).is_ok();
-        self.owes_vouch = !(covers_all && is_queued);
     }
 
     fn refuse_drafts(&mut self, outbox: &mut Outbox, refusal: &Refusal) {

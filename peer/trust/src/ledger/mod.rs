@@ -8,6 +8,7 @@
 //! with the same commits agree on every member, role and vote.
 
 mod authorization;
+mod barred;
 mod effects;
 mod renames;
 #[cfg(test)]
@@ -142,6 +143,7 @@ pub struct Ledger {
     pool: PoolId,
     name: String,
     renames: Vec<Rename>,
+    barred: BTreeSet<DeviceId>,
     sequencer_key: [u8; 32],
     /// The cluster-signed epoch and hash of each commit, in order.
     heads: Vec<Head>,
@@ -176,6 +178,7 @@ impl Ledger {
             pool,
             name: String::new(),
             renames: Vec::new(),
+            barred: BTreeSet::new(),
             sequencer_key: [0; 32],
             heads: Vec::new(),
             at_ms: 0,
@@ -252,6 +255,7 @@ impl Ledger {
         self.heads.push(head);
         self.at_ms = commit.at_ms;
         self.record_rename(commit);
+        self.record_barred(commit);
         Ok(self.apply_commit_effects(commit))
     }
 

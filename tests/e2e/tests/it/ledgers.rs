@@ -212,14 +212,17 @@ fn suspension_rotates_the_group_key_once() -> Result<()> {
     let dan = fixture.sign_up_person("dan")?;
     dan.must_with(&["pool", "join", "-"], &invite(&ann)?)?;
     join_group_on_all([&ann, &bob, &cid])?;
+    let epoch = |whom| ann.must(&["propose", "ban", whom])?["number"].as_u64().context("a number");
+    let mut open = ann.open(POOL)?;
+    let before = epoch("cid")?;
+    open.process.terminate(std::time::Duration::from_secs(30))?;
     for reporter in [&ann, &cid, &dan] {
         reporter.must(&["report", "bob", "flood", "--pool", POOL])?;
     }
     let _open = ann.open(POOL)?;
-    let epoch = |whom| ann.must(&["propose", "ban", whom])?["number"].as_u64().context("a number");
-    let before = epoch("cid")?;
     ann.must(&["say", "one"])?;
-    ann.must(&["say", "two"])?;
     assert_eq!(epoch("dan")?, before + 2);
+    ann.must(&["say", "two"])?;
+    assert_eq!(epoch("bob")?, before + 3);
     Ok(())
 }

@@ -152,28 +152,27 @@ fn cannot_replace_or_pre_erase_another_devices_strokes() {
 }
 
 #[test]
-fn board_changes_after_revocation_are_undone() {
+fn board_changes_after_leaving_have_no_effect() {
     let mut session = Session::new();
     let drawn = [1, 2].map(|n| session.write(2, Body::Stroke(sample_stroke(n))));
     session.erase(2, &[drawn[0]].into());
     session.write(2, Body::Snapshot(Snapshot([(2, sample_stroke(666))].into())));
     session.write(2, Body::Stroke(sample_stroke(667)));
-    let Session { logs: [mut log, ..], mut people, entries } = session;
-    people.put(member(2, Some(1_001)));
-    assert_eq!(log.drop_late_entries(&people), []);
-    assert_eq!(log.missing_body_range(drawn[0].device, 0), Some((1, 2)));
+    let (Session { mut people, entries, .. }, mut log) = (session, empty_log(9));
+    people.put(Member { standing: MembershipStatus::Former { since_ms: 1_001 }, ..member(2, None) });
+    log.update_late_entries(&people, true);
     entries.iter().for_each(|entry| deliver(&mut log, &people, entry));
     assert_eq!(visible_strokes(&log, &people), [(drawn[0], sample_stroke(1)), (drawn[1], sample_stroke(2))].into());
 }
 
 #[test]
-fn admin_erasure_survives_truncation_of_erased_chain() {
+fn admin_erasure_holds_where_the_end_of_a_departed_chain_is_missing() {
     let mut session = Session::new();
     let drawn = [1, 2, 3].map(|n| session.write(2, Body::Stroke(sample_stroke(n))));
     session.erase(ADMIN, &drawn.into());
-    let Session { logs: [mut log, ..], mut people, .. } = session;
+    let (Session { mut people, entries, .. }, mut log) = (session, empty_log(9));
+    entries.iter().filter(|entry| entry.id != drawn[2]).for_each(|entry| deliver(&mut log, &people, entry));
     people.put(member(2, Some(1_001)));
-    log.drop_late_entries(&people);
     assert_eq!(log.unerased_stroke_count(), 2);
     assert_eq!(visible_strokes(&log, &people), BTreeMap::new());
 }

@@ -135,11 +135,10 @@ impl Peer {
         if self.with_write_queue(WriteQueue::check_own_chain) {
             self.replace_displaced_entries();
             self.with_transfers(Transfers::resume_recovered_offers);
-            if self.replication.missed.has_all_recent_heads() {
-                self.with_write_queue(|queue, ctx| queue.vouch_for_revoked_devices(ctx));
-            }
-            if let Some(vouch) = self.witness.poll_vouch(&self.membership, &self.log, &self.replication) {
-                // If the queue is full, the entry is queued again after the next change of members.
+            if self.replication.sync.has_caught_up()
+                && let Some(vouch) = self.witness.poll_vouch(self.now.time, &self.membership, &self.log)
+            {
+                // If the queue is full, the entry is queued again after the next start.
                 let _ = self.write_queue.push(None, vouch);
             }
         }

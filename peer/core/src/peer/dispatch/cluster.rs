@@ -57,8 +57,6 @@ impl Peer {
         self.connections.drop_excluded(&self.membership, &self.links);
         self.apply_moderation();
         retention::apply_pool_rules(&self.membership, &mut self.log, &mut self.outbox);
-        self.write_queue.handle_member_change();
-        self.witness.handle_member_change();
         self.with_whiteboard(Whiteboard::handle_member_change);
         self.with_replication(Replication::handle_member_change);
         self.presence.report_members(self.membership.directory(), &mut self.outbox);
@@ -66,11 +64,14 @@ impl Peer {
         self.handle_roster_change();
     }
 
-    /// Retracts the entries that turn out to have been written after their author's removal.
-    pub(super) fn apply_removals(&mut self) {
-        for late in self.membership.apply_removals(&mut self.log) {
-            self.outbox.event(Event::Retracted(late));
-        }
+    /// Applies removals and vouches, and reports the effects of the entries that are no longer late.
+    pub(in crate::peer) fn apply_removals(&mut self) {
+        self.witness.invalidate();
+        let released = self.membership.apply_removals(&mut self.log).into_iter();
+        let controls = released.filter(|id| self.log.kind(*id).is_some_and(|kind| kind.is_control_entry()));
+        let entries = Vec::from_iter(controls.filter_map(|id| self.log.entry(id)));
+        entries.iter().for_each(|entry| self.handle_readable_entry(entry));
+        self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &entries));
     }
 
     /// Offers a call's result to each part that makes calls. Call ids are unique, so at most one takes it.

@@ -44,9 +44,13 @@ impl Peer {
         let conversation = Conversation { membership: &self.membership, log: &self.log };
         self.stored_messages.handle_readable_entry(conversation, entry);
         self.delivery.handle_readable_entry(&self.log, entry);
+        if directory.invalid_since_ms(id.device).is_some() {
+            self.witness.invalidate();
+        }
         match &entry.body {
-            Body::Retract(target) if self.log.may_retract(directory, id.device, *target) => {
-                self.handle_retraction(*target)
+            _ if entry.kind.is_control_entry() && self.log.is_late(id) => {}
+            Body::Retract(_) if let Some(target) = self.log.retracted_by(directory, entry) => {
+                self.handle_retraction(target)
             }
             _ if matches!(entry.kind, Kind::Moderation(_)) => self.apply_moderation(),
             Body::FileWithdraw { counter } => {

@@ -97,6 +97,7 @@ pub(super) fn insert(ctx: &mut MailboxContext<'_>, items: &[MailboxEntry]) -> In
             inserted.stalled.insert(author);
             continue;
         }
+        ctx.log.trust_mailed_entry(ctx.membership.directory(), &entry);
         match ctx.log.insert(ctx.membership.directory(), entry, ctx.now.wall_ms) {
             InsertOutcome::Entries(entries) => inserted.entries.extend(entries),
             InsertOutcome::Known => {}

@@ -43,7 +43,7 @@ pub(super) struct MissedContext<'a, 'b> {
 
 impl MissedContext<'_, '_> {
     fn has_all_entries_of(&self, device: DeviceId) -> bool {
-        missing_entries(self.sync, self.sender.membership.directory(), self.log, device) == 0
+        self.sync.missing_entry_count(device, self.log) == 0
     }
 
     fn is_present(&self, device: DeviceId) -> bool {
@@ -76,11 +76,6 @@ impl MissedMessages {
 
     pub(crate) fn flagged(&self) -> &BTreeSet<DeviceId> {
         self.flags.flagged_devices()
-    }
-
-    /// Returns whether all devices that were present during our last absence have sent their chain heads.
-    pub(crate) fn has_all_recent_heads(&self) -> bool {
-        self.knows_absence && !self.flags.has_recent_flags()
     }
 
     /// Returns whether a present device's entries were not reaching us when reachability was last updated.
@@ -199,14 +194,6 @@ impl MissedMessages {
     }
 }
 
-/// Counts the entries of one device that are known to exist but have not arrived yet.
-pub(super) fn missing_entries(sync: &LogSync, directory: &Directory, log: &MessageLog, device: DeviceId) -> u64 {
-    let missing = sync.missing_entry_count(device, log);
-    // Entries of a revoked device beyond the last one that is vouched for are not accepted.
-    let vouched = log.last_acceptable_counter(directory, device);
-    vouched.map_or(missing, |last| missing.min(last.saturating_sub(log.chain_length(device))))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -232,7 +219,7 @@ mod tests {
             device(BOB),
             vec![(device(CID), 7)],
         );
-        assert!(missed.has_all_recent_heads());
+        assert!(missed.flagged().is_empty());
         assert!(matches!(&f.frames()[..], [Frame::HeardRequest(devices)] if devices == &[device(CID)]));
     }
 }

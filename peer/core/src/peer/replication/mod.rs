@@ -117,14 +117,14 @@ impl Replication {
         &self.sync
     }
 
-    pub(super) fn missing_of(&self, directory: &Directory, log: &MessageLog, device: DeviceId) -> u64 {
-        missed::missing_entries(&self.sync, directory, log, device)
+    pub(super) fn missing_of(&self, log: &MessageLog, device: DeviceId) -> u64 {
+        self.sync.missing_entry_count(device, log)
     }
 
     /// Returns whether known missing messages may belong between an entry and the message shown before it. Chains have
     /// no internal gaps, so a device's missing entries sort after its last local entry.
     pub(super) fn has_gap_before(&self, directory: &Directory, log: &MessageLog, entry: EntryId) -> bool {
-        let lacks_entries = |device| self.missing_of(directory, log, device) > 0;
+        let lacks_entries = |device| self.missing_of(log, device) > 0;
         let mut before = log.before(log.place(entry));
         for id in before.by_ref().take(GAP_SEARCH_MAX) {
             if id.counter == log.chain_length(id.device) && lacks_entries(id.device) {

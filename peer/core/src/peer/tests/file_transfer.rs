@@ -290,7 +290,7 @@ fn a_withdrawn_offer_is_refused_and_ends_downloads() {
 }
 
 #[test]
-fn offers_survive_a_restart_and_those_without_a_source_are_withdrawn() {
+fn offers_survive_a_restart_even_without_a_source() {
     let (kept, lost) = (Source::new(&[("kept", content(100, 1))]), Source::new(&[("lost", content(100, 2))]));
     let lost_root = lost.manifest.root();
     let mut world = linked_world(13, &[1, 2]);
@@ -299,9 +299,8 @@ fn offers_survive_a_restart_and_those_without_a_source_are_withdrawn() {
     world.kill(0);
     world.nodes[0].sources.remove(&lost_root);
     world.start(0);
-    world.run_until(60_000_000, |world| world.peer(1).offers().len() == 1);
-    assert_eq!(world.peer(1).offers()[0].0, kept);
-    assert!(world.warnings(0).contains(&&Warning::OwnSourceChanged { offer: lost }));
+    world.run_for(60_000_000);
+    assert!(has_offer(&world, 1, lost) && !world.peer(0).serves_offer(lost));
     let download = world.start_download(1, kept);
     world.run_until(60_000_000, |world| world.is_download_complete(1, download));
 }

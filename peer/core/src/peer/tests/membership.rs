@@ -63,7 +63,7 @@ fn a_revoked_device_is_cut_off_at_once() {
 /// A thief has a revoked laptop's data folder, and sets its clock back to backdate an entry. An accomplice who is a
 /// member relays that entry.
 #[test]
-fn rejects_entry_backdated_to_before_revocation() {
+fn entry_backdated_to_before_revocation_is_late() {
     let mut world = linked_world(27, &[1, 1, 2, 3]);
     world.send_text(1, "from my laptop");
     world.run_until(10_000_000, |world| all_show_same_texts(world, 1));
@@ -87,17 +87,12 @@ fn rejects_entry_backdated_to_before_revocation() {
     world.deliver_input(3, Input::Frame(connection, ChannelId::Reliable, message));
     world.run_for(30_000_000);
     for node in [0, 2, 3] {
-        assert_eq!(
-            (world.visible_texts(node), world.peer(node).missing_entries()),
-            (vec!["from my laptop".to_owned()], 0)
-        );
+        assert_eq!([said.id, forged.id].map(|id| world.peer(node).log().is_late(id)), [false, true]);
     }
 }
 
-/// A device that has not caught up must not vouch for a revoked device's last entry, because every later entry is then
-/// lost for all members.
 #[test]
-fn device_vouches_for_revoked_device_only_after_catching_up() {
+fn owner_that_missed_a_revoked_devices_message_gets_it_from_a_witness() {
     let mut world = linked_world(28, &[1, 1, 2]);
     world.kill(0);
     world.send_text(1, "said while the phone was away");
@@ -111,12 +106,11 @@ fn device_vouches_for_revoked_device_only_after_catching_up() {
     world.deliver_input(0, Input::MemberChanged(owner.clone()));
     world.run_for(60_000_000);
     let laptop = world.nodes[1].id;
-    assert!(world.peer(0).log().vouched_last_entry(world.peer(0).directory(), laptop).is_none());
+
     world.start(2);
     world.deliver_input(2, Input::MemberChanged(owner));
     world.run_until(60_000_000, |world| {
-        let peer = world.peer(2);
-        peer.log().vouched_last_entry(peer.directory(), laptop).is_some_and(|last| last.counter == 1)
+        all_show_same_texts(world, 1) && !world.peer(0).log().is_late(EntryId { device: laptop, counter: 1 })
     });
     assert_eq!(world.visible_texts(0), world.visible_texts(2));
 }
@@ -138,42 +132,27 @@ fn former_member_is_disconnected_and_earlier_messages_stay() {
     world.send_text(2, "I am still here");
     world.run_for(100_000_000);
     assert_eq!(world.peer(0).linked().count(), 1, "the link must stay closed");
-    // The late entry is also refused when relayed by a device that does not know of the removal.
+    // The entry is late when relayed by a device that does not know of the removal.
     let late = EntryId { device: world.nodes[2].id, counter: 2 };
     let entries = vec![world.peer(2).log().entry(late).unwrap().to_wire()];
     let connection = world.connection(0, world.nodes[1].id, Purpose::Control).unwrap();
     let message = crate::network::frame::Frame::Entries { entries, answers: None }.encode(world.nodes[1].id);
     world.deliver_input(0, Input::Frame(connection, ChannelId::Reliable, message));
-    assert_eq!(
-        (world.visible_texts(0), world.visible_texts(1)),
-        (vec!["farewell".to_owned()], vec!["farewell".to_owned()])
-    );
+    assert!(world.peer(0).log().is_late(late));
 }
 
-/// Regression test from the simulator, for a message written after its author's removal. A device that got the message
-/// before learning of the removal showed it for ever, while all others refused it.
 #[test]
-fn message_written_after_removal_is_dropped_once_removal_is_known() {
+fn delivered_message_stays_although_it_is_dated_after_its_authors_leaving() {
     let mut world = linked_world(23, &[1, 2, 3]);
-    world.send_text(2, "farewell");
-    world.run_until(10_000_000, |world| all_show_same_texts(world, 1));
-    world.run_for(1_000_000);
     let since_ms = world.wall_ms();
     world.run_for(1_000_000);
-    world.send_text(2, "nobody knows yet");
-    world.run_until(10_000_000, |world| all_show_same_texts(world, 2));
+    world.send_text(2, "farewell");
+    world.run_until(10_000_000, |world| all_show_same_texts(world, 1));
     let former = Member { standing: MembershipStatus::Former { since_ms }, ..world.members()[2].clone() };
-    world.deliver_input(0, Input::MemberChanged(former.clone()));
-    assert_eq!(world.visible_texts(0), ["farewell"]);
-    // The entry does not come back from a device that learns of the removal later.
-    world.run_for(60_000_000);
-    assert_eq!((world.visible_texts(0).len(), world.visible_texts(1).len()), (1, 2));
-    world.deliver_input(1, Input::MemberChanged(former));
-    world.run_for(60_000_000);
-    assert_eq!(
-        (world.visible_texts(0), world.visible_texts(1)),
-        (vec!["farewell".to_owned()], vec!["farewell".to_owned()])
-    );
+    for node in [0, 1] {
+        world.deliver_input(node, Input::MemberChanged(former.clone()));
+        assert_eq!(world.visible_texts(node), ["farewell"]);
+    }
 }
 
 #[test]

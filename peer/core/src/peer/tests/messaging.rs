@@ -159,8 +159,8 @@ fn device_with_lost_store_recovers_own_chain_before_writing() {
     assert_eq!(world.visible_texts(1).last().unwrap(), "after");
     let id = world.nodes[0].id;
     assert!(world.peer(1).log().entry(EntryId { device: id, counter: 8 }).is_some());
-    // Recovered offers are served again, or withdrawn if their source is gone.
-    world.run_until(10_000_000, |world| world.peer(1).offers().len() == 1);
+    // Recovered offers are served again, and stay open even if their source is gone.
+    assert_eq!(world.peer(1).offers().len(), 2);
     let download = world.start_download(1, kept);
     world.run_until(10_000_000, |world| world.is_download_complete(1, download));
 }
@@ -297,17 +297,13 @@ fn an_old_copy_of_a_store_is_brought_up_to_date_before_it_writes() {
     world.run_until(10_000_000, |world| all_show_same_texts(world, 5));
     world.kill(0);
     world.nodes[0].disk = old;
-    // Remove the offered files, so that the device will withdraw the offer.
     world.nodes[0].sources.clear();
     world.start(0);
-    world.run_until(60_000_000, |world| all_show_same_texts(world, 5) && world.peer(1).offers().is_empty());
+    world.run_until(60_000_000, |world| all_show_same_texts(world, 5));
     world.send_text(0, "and on");
     world.run_until(10_000_000, |world| all_show_same_texts(world, 6));
-    assert_eq!(
-        world.peer(1).log().entry(EntryId { counter: 7, ..offer }).unwrap().body,
-        Body::FileWithdraw { counter: 1 }
-    );
-    assert!(world.warnings(0).iter().all(|warning| matches!(warning, Warning::OwnSourceChanged { .. })));
+    assert_eq!(world.peer(1).log().entry(EntryId { counter: 7, ..offer }).unwrap().body, Body::Text("and on".into()));
+    assert!(world.warnings(0).is_empty());
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn restart_after_days(world: &mut World, days: u64, nodes: &[usize]) {
 }
 
 #[test]
-fn backdated_entry_is_refused_although_the_owner_has_no_other_device() {
+fn backdated_entry_is_late_although_the_owner_has_no_other_device() {
     let mut world = linked_world(40, &[1, 2, 3]);
     world.send_text(0, "from my laptop");
     world.run_until(10 * SECOND_US, |world| all_show_same_texts(world, 1));
@@ -63,10 +63,7 @@ fn backdated_entry_is_refused_although_the_owner_has_no_other_device() {
     let frame = crate::network::frame::Frame::Entries { entries: vec![backdated.to_wire()], answers: None };
     world.deliver_input(2, Input::Frame(connection, ChannelId::Reliable, frame.encode(relay)));
     world.run_for(30 * SECOND_US);
-    for node in [1, 2] {
-        assert_eq!(world.visible_texts(node), ["from my laptop"]);
-        assert_eq!(world.peer(node).missing_entries(), 0);
-    }
+    assert_eq!([said.id, backdated.id].map(|id| world.peer(2).log().is_late(id)), [false, true]);
 }
 
 #[test]
@@ -81,12 +78,12 @@ fn member_that_holds_later_genuine_entries_raises_the_mark() {
     world.kill(1);
     world.heal_network();
     world.deliver_input(2, Input::MemberChanged(owner.clone()));
-    let mark = |world: &World| world.peer(2).log().witnessed_counter(world.peer(2).directory(), laptop);
-    world.run_until(60 * SECOND_US, |world| mark(world) == Some(0));
+    let mark = |world: &World| world.peer(2).log().vouched_counter(laptop);
+    world.run_for(60 * SECOND_US);
 
     world.start(1);
     world.deliver_input(1, Input::MemberChanged(owner));
-    world.run_until(120 * SECOND_US, |world| mark(world) == Some(1) && all_show_same_texts(world, 1));
+    world.run_until(120 * SECOND_US, |world| mark(world) == 1 && all_show_same_texts(world, 1));
 }
 
 #[test]

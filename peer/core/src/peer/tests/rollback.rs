@@ -240,8 +240,8 @@ fn strokes_erasures_and_offers_survive_a_rollback() {
     for node in [ANN, BOB, CAT] {
         assert_eq!(visible_colours(&world, node), Vec::from_iter(0..299), "device {node}");
     }
-    let [(offer, _)] = world.peer(BOB).offers()[..] else { panic!("{:?}", world.peer(BOB).offers()) };
-    assert_ne!(offer, lost_offer);
+    let [(first, _), (offer, _)] = world.peer(BOB).offers()[..] else { panic!("{:?}", world.peer(BOB).offers()) };
+    assert_eq!(first, lost_offer);
     // The driver still knows the offer by its old id.
     run_only(&mut world, &[BOB]);
     run_only(&mut world, &[ANN, BOB]);

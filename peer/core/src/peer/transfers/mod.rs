@@ -69,7 +69,7 @@ pub(super) struct Transfers {
 impl Transfers {
     // ---- Our offers --------------------------------------------------------------------------------------------------
 
-    /// Resumes seeding offers and downloads after a restart. Our offers whose source files are gone are withdrawn.
+    /// Resumes seeding offers and downloads after a restart.
     pub(super) fn restore(
         &mut self,
         ctx: &mut TransferContext<'_>,
@@ -87,7 +87,7 @@ impl Transfers {
         }
         seeds.into_iter().for_each(|manifest| self.seeding.seed_download(ctx, manifest));
         for (id, offer) in open {
-            self.serve_or_withdraw(ctx, id, offer.manifest_root);
+            self.resume_offer(ctx, id, offer.manifest_root);
         }
     }
 
@@ -99,11 +99,14 @@ impl Transfers {
         }
     }
 
-    fn serve_or_withdraw(&mut self, ctx: &mut TransferContext<'_>, id: EntryId, root: Root) {
+    fn resume_offer(&mut self, ctx: &mut TransferContext<'_>, id: EntryId, root: Root) {
         match self.unclaimed.get(&root) {
             _ if self.seeding.has_offer(id) => {}
             Some(manifest) => self.seeding.seed_offer(ctx, id, manifest.clone()),
-            None => self.withdraw_changed_offer(ctx, id),
+            // A tab's files last only as long as its offers are meant to.
+            None if ctx.sender.membership.is_tab(id.device) => self.withdraw_changed_offer(ctx, id),
+            // Other devices may hold the last copy, so only the user ends the offer.
+            None => {}
         }
     }
 
@@ -118,12 +121,11 @@ impl Transfers {
         }
     }
 
-    /// Resumes serving the recovered offers that still have their files, and withdraws the rest. Call it once our whole
-    /// chain is recovered.
+    /// Resumes serving the recovered offers that still have their files. Call it once our whole chain is recovered.
     pub(super) fn resume_recovered_offers(&mut self, ctx: &mut TransferContext<'_>) {
         for id in std::mem::take(&mut self.recovered) {
             let Some(offer) = ctx.log.offer(id).filter(|_| !ctx.is_withdrawn(id)) else { continue };
-            self.serve_or_withdraw(ctx, id, offer.manifest_root);
+            self.resume_offer(ctx, id, offer.manifest_root);
         }
     }
 
@@ -251,6 +253,14 @@ impl Transfers {
         self.seeding.times = times;
     }
 
+    pub(super) fn serves(&self, root: Root) -> bool {
+        self.seeding.serves(root)
+    }
+
+    pub(super) fn serves_offer(&self, id: EntryId) -> bool {
+        self.seeding.has_offer(id)
+    }
+
     pub(super) fn file_times(&self, root: Root) -> &[i64] {
         self.seeding.times.of(root)
     }
@@ -347,7 +357,7 @@ mod tests {
     use crate::peer::test_fixture::{Fixture, offered_folder};
 
     #[test]
-    fn restart_serves_offers_that_have_their_files_and_withdraws_the_others() {
+    fn restart_serves_offers_that_have_their_files_and_withdraws_none() {
         let (mut f, mut transfers) = (Fixture::new(), Transfers::default());
         let [(kept, manifest), (lost, _)] = ["kept", "lost"].map(|name| {
             let (offer, manifest) = offered_folder(name);
@@ -357,7 +367,6 @@ mod tests {
         let mut queue = f.write_queue();
         transfers.restore(&mut f.transfer_context(&mut queue), vec![(kept, manifest)], Vec::new());
         assert_eq!(Vec::from_iter(transfers.seeding.offers()), [kept]);
-        assert!(matches!(f.events()[..], [Event::Warning(Warning::OwnSourceChanged { offer })] if offer == lost));
-        assert!(queue.has_drafts());
+        assert!(!queue.has_drafts());
     }
 }
