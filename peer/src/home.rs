@@ -21,6 +21,8 @@
 //!     outboards/             hash trees of offered files
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
 //!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
+//!     followed.json          the offers whose changes go out unasked
+//!     trash/                 files that were replaced or removed
 //!     daemon.lock            held by the process that has a pool open
 //!     daemon.sock            that process's local API (see `api`)
 //!     daemon.log             the log of `open --detach`
@@ -50,6 +52,7 @@ use rockpool_os::local_socket::PATH_BYTES_MAX as SOCKET_PATH_BYTES_MAX;
 use rockpool_os::machine::USER_FOLDER_VARIABLE;
 
 use crate::api::{ApiError, ErrorCode};
+use crate::files::Trash;
 use crate::private_file;
 pub(crate) use ending::Ending;
 use file_store::FolderFileStore;
@@ -120,6 +123,10 @@ impl HomeFolder {
     /// Returns the folder for a pool's spooled copies of files dropped on the web page.
     pub fn spools_path(&self, pool: &str) -> PathBuf {
         FolderFileStore { root: self.root.clone() }.spools_path(pool)
+    }
+
+    pub(crate) fn trash(&self) -> Trash {
+        Trash::of_home(&self.root)
     }
 
     /// Returns the path of a detached daemon's log.

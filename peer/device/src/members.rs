@@ -15,7 +15,8 @@ pub(crate) fn list_members(
     ledger: Option<&Ledger>,
     mut claimed: Vec<&Member>,
 ) -> Result<Vec<MemberView>, ApiError> {
-    claimed.retain(|member| matches!(member.standing, MembershipStatus::Member(_)));
+    let former = claimed.extract_if(.., |member| !matches!(member.standing, MembershipStatus::Member(_)));
+    let former = BTreeSet::from_iter(former.map(|member| member.account));
     let (me, mut people) = (home.account_id()?, Vec::new());
     if let Some(ledger) = ledger {
         // An unreadable contact store must not prevent removing a member, so ignore the error. An open pool warns about
@@ -29,6 +30,12 @@ pub(crate) fn list_members(
                 // A guest whom the cluster no longer lists has an expired account, so skip them.
                 _ if signed.login_name.is_none() && claim.is_none() => continue,
                 _ if signed.login_name.is_none() => "guest",
+                _ if former.contains(account)
+                    || (claim.is_none()
+                        && signed.devices.iter().any(|key| ledger.barred().contains(&key.device_id()))) =>
+                {
+                    "deleted"
+                }
                 Role::Owner => "owner",
                 Role::Admin => "admin",
                 Role::Member => "member",

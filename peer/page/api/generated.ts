@@ -50,7 +50,7 @@ export type BoardView =
 
 export type BrowserIceServer = { urls: Array<string>, username: string, credential: string };
 
-export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean };
+export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean, follow?: boolean };
 
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
@@ -173,7 +173,7 @@ export type MappedDevice = { place: PlaceView | null, device_id: string, device:
 
 export type MemberDeviceView = { device_id: string, name: string, kind: string };
 
-export type MemberView = { account_id: string, login_name: string, display_name: string, role: "owner" | "admin" | "member" | "guest" | "banned" | "unsigned", me: boolean, standing: KeyTrust | null, devices: Array<MemberDeviceView> };
+export type MemberView = { account_id: string, login_name: string, display_name: string, role: "owner" | "admin" | "member" | "guest" | "banned" | "unsigned" | "deleted", me: boolean, standing: KeyTrust | null, devices: Array<MemberDeviceView> };
 
 export type MessageRef = { id: string, short_id: string };
 

@@ -7,6 +7,7 @@ import { t } from "../i18n";
 export const RANK: Record<MemberView["role"], number> = {
   banned: 0,
   unsigned: 0,
+  deleted: 0,
   guest: 1,
   member: 2,
   admin: 3,
@@ -16,6 +17,7 @@ export const RANK: Record<MemberView["role"], number> = {
 export const ROLE_NAMES: Record<MemberView["role"], string> = {
   banned: t("banned"),
   unsigned: t("unconfirmed"),
+  deleted: t("account deleted"),
   guest: t("guest"),
   member: t("member"),
   admin: t("admin"),

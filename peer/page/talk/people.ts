@@ -15,7 +15,7 @@ export function createPeople() {
   return {
     myLogin: () => app.home().account?.login_name ?? "",
     isAdmin: () => pool.members().some((it) => it.me && ["owner", "admin"].includes(it.role)),
-    others: () => pool.members().filter((it) => !it.me && !["banned", "unsigned"].includes(it.role)),
+    others: () => pool.members().filter((it) => !it.me && !["banned", "unsigned", "deleted"].includes(it.role)),
     login: (from: DeviceView) => owners().get(from.device_id)?.login_name,
     /** Returns the names by which these people can be mentioned. A guest goes by the display name too. */
     mentionNames: (logins: string[]) =>

@@ -62,7 +62,7 @@ pub(super) struct GetArgs {
     /// download keeps its patterns unless you give others
     #[arg(long, value_name = "GLOB")]
     only: Vec<String>,
-    /// Update your earlier download of this name and author in DIR: replace changed files and remove dropped ones. Files that
+    /// Update your earlier download of this name and author in DIR: changed and dropped files go to the trash. Files that
     /// you edited or added stay
     #[arg(long)]
     replace: bool,
@@ -278,7 +278,13 @@ async fn confirm_download(
         note!("To list all its files: rockpool offers {:.12} --files", contents.offer.id);
     }
     if args.replace {
-        note!("Files of your earlier download are replaced or removed, unless you have edited them.");
+        let is_earlier =
+            |it: &ListedDownload| it.name == contents.offer.name && it.to == to && it.offer != contents.offer.id;
+        for old in super::downloads::fetch_all_downloads(local).await?.into_iter().filter(is_earlier) {
+            let (name, size) = (print::sanitize_line(&old.name), print::format_bytes(old.total_bytes));
+            note!("You downloaded {name} there before: {size}, {}.", print::format_local_time(old.began_ms));
+        }
+        note!("Earlier files that this offer changes or lacks go to the trash, unless you have edited them.");
     } else if let [folder] = &contents.top.first[..]
         && folder.ends_with('/')
         && to.join(folder).is_dir()

@@ -53,6 +53,9 @@ fn print_members(people: &[MemberRow]) {
             print::plural(person.devices, "device", "devices")
         );
     }
+    if people.iter().any(|person| person.role == "deleted") {
+        note!("Deleted accounts receive no messages. To take one off this list: rockpool pool remove POOL NAME");
+    }
     if people.iter().any(|person| person.role == "unsigned") {
         note!(
             "Unsigned members are listed only by the cluster, and receive no messages. They may not have finished joining"

@@ -1,6 +1,5 @@
 //! The `mirror` command: makes this device an always-on member that serves a pool's files.
 
-use std::io::ErrorKind;
 use std::num::NonZeroU64;
 
 use clap::Args;
@@ -26,7 +25,7 @@ const DISK_BYTES_MIN: u64 = 4 * 1024;
 pub(super) struct MirrorArgs {
     /// The pool's name, id or unique id prefix
     pool: String,
-    /// The most disk space to use, such as 500MB or 20GB; beyond it, the oldest offers are deleted
+    /// The disk space to fill, such as 500MB or 20GB. Once a new offer has arrived, the oldest beyond it go to the trash
     #[arg(long, value_name = "SIZE", value_parser = parse_disk_limit)]
     disk: Option<u64>,
     /// Stop, and delete the mirrored files
@@ -58,8 +57,7 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
     let Some(mut local) = connect_if_open(context, &pool.pool_id).await? else {
         let folder = home.mirror_path(&pool.pool_id);
         if args.off
-            && let Err(error) = std::fs::remove_dir_all(&folder)
-            && error.kind() != ErrorKind::NotFound
+            && let Err(error) = crate::files::remove_tree(&folder)
         {
             let text = format!("cannot delete {}: {error}", print::format_path(&folder));
             return Err(ApiError::new(ErrorCode::Disk, text));

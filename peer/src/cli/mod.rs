@@ -96,6 +96,7 @@ mod stored;
 mod stored_pools;
 mod text_arguments;
 mod transfer_settings;
+mod trash;
 mod uploads;
 mod votes;
 mod warnings;
@@ -294,7 +295,7 @@ enum Command {
     /// Download the offers of chosen devices without asking, or list those devices
     ///
     /// It applies to the open pool's future offers. Hidden top-level names are escaped, and nothing is executable. A new
-    /// version of an offer replaces the files that you have not edited.
+    /// version of an offer replaces the files that you have not edited, which go to the trash. Files that it lacks stay.
     Accept(transfer_settings::AcceptArgs),
     /// Be a pool's always-on member: download its offers and serve them for the others
     ///
@@ -307,7 +308,7 @@ enum Command {
     /// OFFER`. It downloads from several devices at once, and keeps trying while none can be reached.
     ///
     /// Ctrl-C, SIGTERM or closing the terminal stops the download and keeps what has arrived. A download that was running
-    /// when the pool closed resumes when it is next opened. If the sender's files change, it goes on with the new version
+    /// when the pool closed resumes when it is next opened. If the sender offers a new version, it goes on with that
     /// and keeps what is still valid. If the offer is withdrawn, only complete files are kept.
     ///
     /// An offer of several items gets a new folder inside DIR. A single folder is merged into an existing one of the same
@@ -323,6 +324,10 @@ enum Command {
     ///
     /// The list includes earlier runs. A download is running, waiting, stopped, failed or finished.
     Downloads(downloads::DownloadsArgs),
+    /// List or restore the files that downloads and mirrors have replaced or removed
+    ///
+    /// An item stays until 2 GiB or 1,000 items of its kind have followed it. No pool needs to be open.
+    Trash(trash::TrashArgs),
     /// Broadcast audio or pictures to the open pool, or listen
     Live(live::LiveArgs),
     /// Report a device that misbehaves
@@ -445,6 +450,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Limit(args) => transfer_settings::limit(&context, args).await,
         Command::Lan(args) => lan::run(&context, args).await,
         Command::Accept(args) => transfer_settings::accept(&context, args).await,
+        Command::Trash(args) => trash::run(&context, args),
         Command::Mirror(args) => mirror::run(&context, args).await,
         Command::Withdraw(args) => daemon_commands::withdraw_offer(&context, args).await,
         Command::Get(args) => get::download_offer(&context, args).await,

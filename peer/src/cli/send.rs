@@ -33,14 +33,18 @@ pub(super) struct SendArgs {
     /// Text to show with the files. An offer with a caption expires like a message
     #[arg(long, value_name = "TEXT")]
     caption: Option<String>,
+    /// Offer a new version whenever one of these files changes, whatever is written to it. Files added later are left out
+    #[arg(long)]
+    follow: bool,
 }
 
 pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiError> {
-    let SendArgs { paths, portable, exclude, gitignore, name, caption } = args;
+    let SendArgs { paths, portable, exclude, gitignore, name, caption, follow } = args;
     let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
     let mut local = LocalClient::connect(&context.home).await?;
     let (spool, paths) = match (paths.iter().any(|path| path == Path::new("-")), name) {
         (true, _) if paths.len() > 1 => return invalid("\"-\" must be the only path; a file of that name is ./-"),
+        (true, _) if follow => return invalid("standard input cannot be followed"),
         (true, name) => {
             let (spool, paths) = pipes::spool_stdin(context, &mut local, name.unwrap_or("stdin".into())).await?;
             (Some(spool), paths)
@@ -51,10 +55,10 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
     let paths: Vec<PathBuf> = paths.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
     let exclude = Vec::from_iter(exclude.into_iter().map(|text| pattern_of_local_path(&text, &paths).unwrap_or(text)));
     // Prefer the request that the daemon of an earlier release knows too.
-    let request = match caption {
+    let request = match caption.or(follow.then(String::new)) {
         Some(caption) => {
             let mut offer = CaptionedOffer::new(paths, None, Preview { caption, ..Preview::default() });
-            (offer.portable, offer.exclude, offer.gitignore) = (portable, exclude, gitignore);
+            (offer.portable, offer.exclude, offer.gitignore, offer.follow) = (portable, exclude, gitignore, follow);
             Request::SendCaptioned(offer)
         }
         None if exclude.is_empty() && !gitignore => Request::Send { paths, portable },

@@ -8,7 +8,7 @@ use rockpool_peer_core::{EntryId, Manifest};
 use rockpool_proto::limits;
 
 use super::offers::{self, OfferRequest};
-use super::pool_daemon::PoolDaemon;
+use super::pool_daemon::{PendingOffer, PoolDaemon};
 use super::storage::{OwnOffer, Storage};
 use crate::api::{ApiError, ErrorCode, Event, Reply, Request};
 use crate::files::Filter;
@@ -88,14 +88,20 @@ impl PoolDaemon {
             caller.event(Event::Warning { text });
         }
         let root = content.manifest.root();
+        let is_followed = self.open.wants_following(&caller);
         if let Some(id) = self.open.offered_already(&caller, root, to) {
-            if content.is_relocated {
+            // The earlier offer may have the same content from other paths, which must not be followed.
+            if content.is_relocated || is_followed {
                 self.update_source(id, content.source);
+            }
+            if let Err(error) = self.open.set_followed(id, is_followed) {
+                return caller.answer(Err(error));
             }
             return caller.answer(transfers::offer_at(self.open.peer(), id, self.open.now_ms()).map(Reply::Offered));
         }
         let replaces = content.replaces.filter(|id| self.replaceable_offer_name(*id).is_some());
-        self.publish_offer(OwnOffer::new(content.manifest.into(), content.source), to, replaces, caller);
+        let own = OwnOffer::new(content.manifest.into(), content.source);
+        self.publish_offer(PendingOffer { caller, own, replaces, is_followed }, to);
     }
 }
 

@@ -75,6 +75,7 @@ impl PoolDaemon {
                 });
             }
             DiskAction::Forget(token) => {
+                self.storage.forget_source(token.root);
                 let store = self.storage.store.clone();
                 self.run_job(token, move || {
                     store.put_download(pool, token.root, None).map_err(store_error)?;
@@ -90,8 +91,13 @@ impl PoolDaemon {
                 }
                 let files = self.storage.downloads.get(&token.root).cloned();
                 let earlier = self.downloads.earlier_downloads(&self.open, &manifest, &record);
+                let mut trash = self.home.trash().batch();
                 self.run_job(token, move || {
-                    file_jobs::run(job, manifest, &record, files, &earlier).map_err(disk_error)
+                    let output = file_jobs::run(job, manifest, &record, files, &earlier, &mut trash);
+                    if let Some(text) = trash.finish() {
+                        let _ = loop_events.blocking_send(LoopEvent::Trashed(token.root, text));
+                    }
+                    output.map_err(disk_error)
                 });
             }
             DiskAction::Close(root) => drop(self.storage.downloads.remove(&root)),

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rockpool_device::pool::EarlierDownload;
-use rockpool_peer_core::downloads::{DownloadRecord, FileJob, FileState, Outcome, Reused};
+use rockpool_peer_core::downloads::{DownloadRecord, FileJob, FileState, Outcome, Replace, Reused};
 use rockpool_peer_core::transfer::{GroupSet, ItemProgress};
 use rockpool_peer_core::{Manifest, Root};
 
 use super::offers::source_record;
 use crate::api::{self, ApiError, ErrorCode, RenamedView};
-use crate::files::{Destination, DiskError, Download, ItemDiskState, RenameReason, Source};
+use crate::files::{Destination, DiskError, Download, ItemDiskState, RenameReason, Source, TrashBatch};
 use crate::store::{decode_locations, encode_locations};
 
 /// A job's outcome, with the resources that the event loop takes over.
@@ -38,6 +38,7 @@ pub(super) fn run(
     record: &DownloadRecord,
     files: Option<Arc<Download>>,
     earlier: &[EarlierDownload],
+    trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
     let to = &record.destination;
     let outcome = match (job, files) {
@@ -59,7 +60,9 @@ pub(super) fn run(
             }
             Outcome::Allocated(files.made())
         }
-        (FileJob::Complete, Some(files)) => return complete(&files, earlier),
+        (FileJob::Complete, Some(files)) => {
+            return complete(&files, earlier, record.options.replace == Replace::SameName, trash);
+        }
         (FileJob::Allocate | FileJob::Complete, None) => unreachable!("the manager audits files before it uses them"),
         (FileJob::RemovePartial, Some(files)) => {
             files.discard();
@@ -68,7 +71,7 @@ pub(super) fn run(
         (FileJob::Audit { create_folder: false } | FileJob::RemovePartial, _) if !to.folder.is_dir() => {
             Outcome::FolderMissing
         }
-        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, earlier),
+        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, earlier, trash),
         (FileJob::RemovePartial, None) => {
             open(manifest, record)?.discard();
             Outcome::Done
@@ -104,9 +107,9 @@ fn open(
 }
 
 /// Checks every item against the disk, hashing each file that could be complete.
-fn audit(files: Download, earlier: &[EarlierDownload]) -> Result<JobOutput, DiskError> {
+fn audit(files: Download, earlier: &[EarlierDownload], trash: &mut TrashBatch) -> Result<JobOutput, DiskError> {
     for (old, manifest) in replaced(earlier) {
-        files.make_room_among(&open(manifest.clone(), old)?, |position| old.placement.may_delete(position))?;
+        files.make_room_among(&open(manifest.clone(), old)?, |position| old.placement.may_delete(position), trash)?;
     }
     let states = (0..).zip(files.manifest().items()).map(|(position, _)| {
         Ok(match files.audit(position)? {
@@ -178,11 +181,21 @@ fn reuse(files: &Download, states: &[FileState], earlier: &[EarlierDownload]) ->
     Ok(reused)
 }
 
-fn complete(files: &Download, earlier: &[EarlierDownload]) -> Result<JobOutput, DiskError> {
+fn complete(
+    files: &Download,
+    earlier: &[EarlierDownload],
+    prunes: bool,
+    trash: &mut TrashBatch,
+) -> Result<JobOutput, DiskError> {
     // The new files must be durable before any old one is removed.
     files.sync_folders()?;
     for (old, manifest) in replaced(earlier) {
-        files.replace_files_of(&open(manifest.clone(), old)?, |position| old.placement.may_delete(position))?;
+        files.replace_files_of(
+            &open(manifest.clone(), old)?,
+            |position| old.placement.may_delete(position),
+            prunes,
+            trash,
+        )?;
     }
     files.remove_skipped_partial_files();
     files.sync_folders()?;
@@ -211,6 +224,7 @@ fn renamed_view((path, offered, why): (PathBuf, String, RenameReason)) -> Rename
 fn delete(manifest: Arc<Manifest>, record: &DownloadRecord) -> Result<Outcome, DiskError> {
     // Skip a missing folder, since opening the download would recreate it.
     let files = record.destination.folder.is_dir().then(|| open(manifest.clone(), record)).transpose()?;
+    files.iter().for_each(Download::unlock_folders);
     let (sources, mut removed, mut spared) = (decode_locations(&record.placement), 0, 0);
     for (position, _) in (0u32..).zip(manifest.items()).filter(|(_, item)| item.is_file()) {
         let may_delete = record.placement.may_delete(position);

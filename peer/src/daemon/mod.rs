@@ -177,6 +177,8 @@ enum LoopEvent {
     Written(Root, Ticket, Result<(), StoreFailure>),
     /// One of the download manager's other disk actions has finished or failed.
     JobDone(Token, Result<file_jobs::JobOutput, ApiError>),
+    /// A download has moved files to the trash, as the text says.
+    Trashed(Root, String),
     /// A command's request about the store.
     StoreRequest(crate::local_client::StoreRequest, Caller),
     /// This device's network addresses changed.

@@ -1,5 +1,5 @@
-//! Keeps this device's offers in step with their files: pauses one whose files are missing, resumes it when they are
-//! back, and replaces one whose files have changed with a new version.
+//! Keeps this device's offers in step with their files: pauses one whose files are missing or changed, and resumes it
+//! when they are back. Only a followed offer gets a new version instead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -67,7 +67,10 @@ impl PoolDaemon {
         let now = Instant::now();
         let open = self.storage.own_offers.iter().filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
         let (due, waiting): (Vec<_>, Vec<_>) = open.partition(|(_, own)| own.pace.allows(now));
-        let due = due.into_iter().map(|(id, own)| (*id, own.manifest.clone(), own.source.clone())).collect();
+        let due = due
+            .into_iter()
+            .map(|(id, own)| (*id, own.manifest.clone(), own.source.clone(), own.changed.clone()))
+            .collect();
         let waiting: Vec<_> = waiting.into_iter().map(|(id, own)| (*id, own.source.clone())).collect();
         let (progress, loop_events) = (Arc::<HashProgress>::default(), self.loop_events.clone());
         let (store, folder) = (self.storage.store.clone(), self.storage.sources.folder().clone());
@@ -108,6 +111,20 @@ impl PoolDaemon {
             let Some(name) = self.replaceable_offer_name(id) else { continue };
             let offer = format!("your offer {name} ({:.12})", root.to_string());
             let finding = match finding {
+                Finding::Changed { changed, suspects, .. } if !self.open.is_followed(id) => {
+                    self.storage.own_offers.entry(id).and_modify(|own| own.changed = suspects);
+                    let why = format!("{changed} changed");
+                    if self
+                        .open
+                        .set_offer_paused(root, Some(why.clone()))
+                        .is_none_or(|before| !before.ends_with(" changed"))
+                    {
+                        self.open.warn(format!(
+                            "{why}, and the new content is not shared. To update {offer}, send it again"
+                        ));
+                    }
+                    continue;
+                }
                 Finding::Changed { .. } if self.storage.own_offers.len() >= limits::OFFERS_PER_DEVICE_MAX => {
                     Finding::Unavailable("its files changed, and too many offers are open for a new version".into())
                 }
@@ -115,20 +132,25 @@ impl PoolDaemon {
             };
             match finding {
                 Finding::Unchanged => self.resume_offer(root, false),
+                Finding::StillChanged => {}
                 Finding::Restamped(source) => self.update_source(id, source),
                 Finding::Unavailable(why) => {
+                    self.storage.own_offers.entry(id).and_modify(|own| own.changed.clear());
                     if self.open.set_offer_paused(root, Some(why.clone())).is_none() {
                         self.open
                             .warn(format!("{offer} is paused: {why}. It resumes by itself; to end it, withdraw it"));
                     }
                 }
-                Finding::Changed { manifest, source, changed } => {
+                Finding::Changed { manifest, source, changed, .. } => {
                     let new = manifest.root().to_string();
                     self.open.warn(format!("{changed} changed, so {offer} has a new version: {new:.12}"));
                     let to = self.open.peer().log().whisper_info(id).map(|whisper| whisper.to);
                     let own =
                         OwnOffer { pace: pace.after_version(Instant::now()), ..OwnOffer::new(manifest.into(), source) };
-                    self.publish_offer(own, to, Some(id), Caller::nobody());
+                    self.publish_offer(
+                        PendingOffer { caller: Caller::nobody(), own, replaces: Some(id), is_followed: true },
+                        to,
+                    );
                 }
             }
         }
@@ -144,24 +166,19 @@ impl PoolDaemon {
     }
 
     /// Offers files. If they replace an offer, its withdrawal directly follows, which marks them as its new version.
-    pub(super) fn publish_offer(
-        &mut self,
-        own: OwnOffer,
-        to: Option<rockpool_peer_core::Recipient>,
-        replaces: Option<EntryId>,
-        caller: Caller,
-    ) {
+    pub(super) fn publish_offer(&mut self, pending: PendingOffer, to: Option<rockpool_peer_core::Recipient>) {
+        let (own, caller, replaces) = (&pending.own, &pending.caller, pending.replaces);
         // Register the source before announcing the offer, since a request may arrive immediately.
         self.storage.sources.share(own.root, own.source.clone());
-        let command = self.open.ask(self.open.offer_command(&caller, Manifest::clone(&own.manifest), to));
-        self.pending_offers.insert(command, PendingOffer { caller, own, replaces });
+        let command = self.open.ask(self.open.offer_command(caller, Manifest::clone(&own.manifest), to));
+        self.pending_offers.insert(command, pending);
         replaces.into_iter().for_each(|old| self.open.submit(Command::Withdraw(old), Caller::nobody()));
     }
 
     /// Serves an offer from files with the same content, but other paths or metadata.
     pub(super) fn update_source(&mut self, id: EntryId, source: Source) {
         let Some(own) = self.storage.own_offers.get_mut(&id) else { return };
-        own.source = Arc::new(source);
+        (own.source, own.changed) = (Arc::new(source), Vec::new());
         let (root, manifest, source) = (own.root, own.manifest.clone(), own.source.clone());
         self.storage.sources.share(root, source.clone());
         self.share_file_times(root, &source);

@@ -53,6 +53,7 @@ pub(super) struct PendingOffer {
     pub(super) own: OwnOffer,
     /// The offer of which this is a new version.
     pub(super) replaces: Option<EntryId>,
+    pub(super) is_followed: bool,
 }
 
 impl PoolDaemon {
@@ -60,7 +61,6 @@ impl PoolDaemon {
         self.storage.follow_replaced_offers(self.open.peer());
         self.storage.is_check_due = true;
         self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
-        self.remove_unused_mirror_folders();
         self.update_mirror();
         self.storage.remove_unused_spools();
         self.downloads.drop_gone_callers(&self.open);
@@ -150,6 +150,7 @@ impl PoolDaemon {
                 let result = result.inspect_err(|error| tracing::warn!(%error, "cannot write downloaded data"));
                 self.downloads.input(&self.open, ManagerInput::Written(root, ticket, result));
             }
+            LoopEvent::Trashed(root, text) => self.downloads.add_note(root, text),
             LoopEvent::JobDone(token, result) => self.on_job_done(token, result),
             LoopEvent::StoreRequest(request, caller) => self.on_store_request(request, caller),
             LoopEvent::NetworkChanged => {
@@ -175,7 +176,10 @@ impl PoolDaemon {
         offer.caller.answer(Err(error));
     }
 
-    fn on_offered(&mut self, id: EntryId, PendingOffer { caller, own, .. }: PendingOffer) {
+    fn on_offered(&mut self, id: EntryId, PendingOffer { caller, own, is_followed, .. }: PendingOffer) {
+        if let Err(error) = self.open.set_followed(id, is_followed) {
+            self.open.warn(format!("an offer is followed only until the pool is closed: {error}"));
+        }
         self.storage.follow_replaced_offers(self.open.peer());
         let (manifest, source) = (own.manifest.clone(), own.source.clone());
         self.share_file_times(own.root, &source);

@@ -10,6 +10,9 @@ use rockpool_peer_core::{EntryId, ItemKind, Manifest};
 use crate::files::{FileCheck, HashProgress, OutboardFolder, Source, SourceFile, WalkError, hash_file};
 use crate::store::{RootRecord, Store};
 
+/// The positions and metadata of the files that must be hashed again.
+pub(super) type Suspects = Vec<(usize, FileCheck)>;
+
 /// The result for an offer, with the source that was checked.
 pub(super) struct CheckedOffer {
     pub(super) id: EntryId,
@@ -28,7 +31,10 @@ pub(super) enum Finding {
         manifest: Manifest,
         source: Source,
         changed: String,
+        suspects: Suspects,
     },
+    /// Nothing has happened since the content was found to differ.
+    StillChanged,
 }
 
 /// What checking needs besides the offer.
@@ -40,28 +46,28 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    pub(super) fn check_all(&self, offers: Vec<(EntryId, Arc<Manifest>, Arc<Source>)>) -> Vec<CheckedOffer> {
-        let before: Vec<_> = offers.iter().map(|(.., source)| find_suspects(source)).collect();
-        if before.iter().flatten().any(|suspects| !suspects.is_empty()) {
+    /// Checks offers, each given with the files that are already known to have changed.
+    pub(super) fn check_all(&self, offers: Vec<(EntryId, Arc<Manifest>, Arc<Source>, Suspects)>) -> Vec<CheckedOffer> {
+        let offers = Vec::from_iter(offers.into_iter().map(|offer| (find_suspects(&offer.2), offer)));
+        if offers.iter().any(|(suspects, (.., known))| suspects.as_ref().is_ok_and(|it| !it.is_empty() && it != known))
+        {
             std::thread::sleep(self.settle_time);
         }
-        let check = |((id, manifest, checked), suspects): ((_, Arc<Manifest>, Arc<Source>), Result<Vec<_>, _>)| {
-            let finding = suspects.and_then(|suspects| self.hash_again(&manifest, &checked, &suspects));
+        let results = offers.into_iter().map(|(suspects, (id, manifest, checked, known))| {
+            let finding = suspects.and_then(|suspects| match !known.is_empty() && suspects == known {
+                true => Ok(Finding::StillChanged),
+                false => self.hash_again(&manifest, &checked, &suspects),
+            });
             CheckedOffer { id, checked, finding: finding.unwrap_or_else(Finding::Unavailable) }
-        };
-        offers.into_iter().zip(before).map(check).collect()
+        });
+        results.collect()
     }
 
-    fn hash_again(
-        &self,
-        manifest: &Manifest,
-        old: &Source,
-        suspects: &[(usize, FileCheck)],
-    ) -> Result<Finding, String> {
-        if suspects.is_empty() {
+    fn hash_again(&self, manifest: &Manifest, old: &Source, all: &[(usize, FileCheck)]) -> Result<Finding, String> {
+        if all.is_empty() {
             return Ok(Finding::Unchanged);
         }
-        let suspects = suspects.iter().filter_map(|(at, check)| Some((*at, old.files[*at].as_ref()?, check)));
+        let suspects = all.iter().filter_map(|(at, check)| Some((*at, old.files[*at].as_ref()?, check)));
         if let Some((_, file, _)) = suspects.clone().find(|(_, file, before)| file.check() != **before) {
             return Err(format!("{} is being written", shown(file)));
         }
@@ -95,12 +101,12 @@ impl Checker {
         };
         let manifest =
             Manifest::new(items).map_err(|error| format!("its files cannot be offered any more: {error}"))?;
-        Ok(Finding::Changed { manifest, source: Source { files }, changed })
+        Ok(Finding::Changed { manifest, source: Source { files }, changed, suspects: all.to_vec() })
     }
 }
 
 /// Returns the positions of the files that must be hashed again, or why a file is unavailable.
-fn find_suspects(source: &Source) -> Result<Vec<(usize, FileCheck)>, String> {
+fn find_suspects(source: &Source) -> Result<Suspects, String> {
     let files = source.files.iter().enumerate().filter_map(|(at, file)| Some((at, file.as_ref()?)));
     let suspects = files.filter_map(|(at, file)| match file.check() {
         FileCheck::Unchanged => None,

@@ -125,6 +125,10 @@ pub(super) fn load(
     let store_error = |error: StoreError| error.with_advice(&path);
     let is_store_lost = had_store && !path.metadata().is_ok_and(|file| file.len() > 0);
     crate::compat::record_ledgerless_pools(&home, &lock)?;
+    // Without their records, copies of what was sent would pass for leftovers.
+    if is_store_lost && let Err(error) = home.trash().take_copy(&home.spools_path(&pool.to_string())) {
+        tracing::warn!(%error, "cannot move the copies of sent files to the trash");
+    }
     let keys = DeviceKeys::from_secret(&home.device_secret()?.signing);
     let store = Store::open(&path).map_err(store_error)?;
     store.put_pool_name(pool, &pool_name).map_err(store_error)?;

@@ -11,6 +11,7 @@ use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{AccountId, PoolId};
 
 use super::offer_updates::{RunningCheck, VersionPace};
+use super::source_check::Suspects;
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{Download, Source, Sources, Spool, Workers};
 use crate::home::DaemonLock;
@@ -22,11 +23,19 @@ pub(super) struct OwnOffer {
     pub(super) manifest: Arc<Manifest>,
     pub(super) source: Arc<Source>,
     pub(super) pace: VersionPace,
+    /// The files that were found changed, so that they are not hashed at every check.
+    pub(super) changed: Suspects,
 }
 
 impl OwnOffer {
     pub(super) fn new(manifest: Arc<Manifest>, source: Source) -> OwnOffer {
-        OwnOffer { root: manifest.root(), manifest, source: Arc::new(source), pace: VersionPace::default() }
+        OwnOffer {
+            root: manifest.root(),
+            manifest,
+            source: Arc::new(source),
+            pace: VersionPace::default(),
+            changed: Vec::new(),
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //!   hash      files -> hash trees                receive       .part files, fsync, rename
 //!   spool     uploaded bytes -> files            destination   a download's folder and safety options
 //!   probe     the file system's naming rules     layout        local names for an offer's files
-//!   filter    excluded and ignored files
+//!   filter    excluded and ignored files         trash         replaced and removed files
 //! ```
 //!
 //! `Workers` executes the core's file commands. Reads and writes run concurrently on a few threads, in any order.
@@ -22,6 +22,7 @@ mod probe;
 mod receive;
 mod sources;
 mod spool;
+mod trash;
 mod walk;
 mod walk_error;
 
@@ -42,6 +43,7 @@ pub use receive::{Download, ItemDiskState};
 pub(crate) use sources::FileCheck;
 pub use sources::{Source, SourceFile, Sources};
 pub use spool::Spool;
+pub(crate) use trash::{Trash, TrashBatch, TrashItem, TrashKind, remove_tree};
 pub use walk::{FileStamp, Walk, WalkEntry, walk};
 pub(crate) use walk::{open_regular, walk_filtered};
 pub use walk_error::WalkError;

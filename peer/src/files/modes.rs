@@ -12,10 +12,9 @@ pub(super) fn downloaded_file_mode(mode: u32) -> u32 {
     if mode & 0o400 == 0 { mode | 0o600 } else { mode }
 }
 
-/// Returns the mode for a downloaded folder. The owner can always list and enter it.
+/// Returns the mode for a downloaded folder. The owner can always change it, or no later version could go there.
 pub(super) fn downloaded_folder_mode(mode: u32) -> u32 {
-    let mode = mode & MODE_MAX & !umask();
-    if mode & 0o500 == 0o500 { mode } else { mode | 0o700 }
+    (mode & MODE_MAX & !umask()) | 0o700
 }
 
 /// Sets a file's modification time, unless that is 0. A time in the future is not set, since build and backup tools
@@ -39,7 +38,7 @@ mod tests {
         assert_eq!(downloaded_file_mode(0o400), 0o400);
         assert_eq!(downloaded_file_mode(0), 0o600);
         assert_eq!(downloaded_file_mode(0o4755), 0o755 & !mask);
-        assert_eq!(downloaded_folder_mode(0o500), 0o500);
+        assert_eq!(downloaded_folder_mode(0o500), 0o700);
         assert_eq!(downloaded_folder_mode(0), 0o700);
     }
 }

@@ -12,12 +12,11 @@
 //! rejected rather than followed.
 //!
 //! **Modes.** Incomplete files and folders are private to the owner. Before its rename, a file gets the sender's
-//! permission bits, minus the umask and, unless allowed, the execute bits. New folders get their modes last, so that
-//! read-only ones can be filled.
+//! permission bits, minus the umask and, unless allowed, the execute bits. New folders get their modes last.
 //!
 //! **Nothing is overwritten.** If the target exists with the same content, it stays and the `.part` file is removed. If
 //! it differs, the new file is named `name (1).ext`. The rename never replaces, so a file created concurrently survives
-//! too. Only unedited files of an earlier download are ever replaced, in `reuse`.
+//! too. Only unedited files of an earlier download are ever replaced, in `replace`.
 //!
 //! **Crashes.** [`Download::sync`] runs before a journal is stored, so a journal lists only durable data. Progress in a
 //! `.part` file that is missing or short after a crash is dropped ([`Download::audit`] detects this). A file renamed
@@ -30,6 +29,7 @@ mod groups;
 mod moved;
 mod read_back;
 mod rename;
+mod replace;
 mod reuse;
 mod write_behind;
 

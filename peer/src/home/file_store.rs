@@ -9,7 +9,7 @@ use rockpool_proto::PoolId;
 
 use super::guard::io_error;
 use crate::api::{ApiError, ErrorCode};
-use crate::files::Spool;
+use crate::files::{Spool, Trash, remove_tree};
 use crate::private_file;
 
 #[derive(Clone, Debug)]
@@ -73,7 +73,16 @@ impl FileStore for FolderFileStore {
 
     fn remove_files_of(&self, pool: PoolId) {
         Spool::sweep(&self.spools_path(&pool.to_string()), &[]);
-        let _ = fs::remove_dir_all(self.mirror_path(&pool.to_string()));
+        let _ = remove_tree(&self.mirror_path(&pool.to_string()));
+        for folder in [self.spools_path(&pool.to_string()), self.mirror_path(&pool.to_string())] {
+            let _ = Trash::of_home(&self.root).delete_from(&folder);
+        }
+    }
+
+    fn set_aside_files_of(&self, pool: PoolId) {
+        for folder in [self.spools_path(&pool.to_string()), self.mirror_path(&pool.to_string())] {
+            let _ = Trash::of_home(&self.root).take_copy(&folder);
+        }
     }
 
     fn place(&self, name: &str) -> String {

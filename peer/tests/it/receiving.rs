@@ -231,7 +231,7 @@ fn restrictive_folder_modes_are_set_after_the_files_are_written() {
     let items = || {
         vec![
             folder(&["d"], 0),
-            folder(&["d", "e"], 0o500),
+            folder(&["d", "e"], 0o550),
             file_with_mode(&["d", "e", "f"], &bytes, 0),
             file_with_mode(&["d", "g"], &bytes, 0o400),
             file(&["h"], &bytes),
@@ -257,7 +257,7 @@ fn restrictive_folder_modes_are_set_after_the_files_are_written() {
     finish(&download, &[0, 1, 2, 3, 4]);
     download.set_folder_modes().unwrap();
     let modes = ["d", "d/e", "d/e/f", "d/g"].map(|path| mode(&to.path().join(path)));
-    assert_eq!(modes, [0o700, 0o500, 0o600, 0o400]);
+    assert_eq!(modes, [0o700, 0o750 & !rockpool_os::file::umask(), 0o600, 0o400]);
     assert!(download.sources().is_some(), "it can be served");
 }
 

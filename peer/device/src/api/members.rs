@@ -10,9 +10,9 @@ pub struct MemberView {
     pub account_id: String,
     pub login_name: String,
     pub display_name: String,
-    /// `owner`, `admin`, `member`, `guest`, `banned`, or `unsigned` for a member that the cluster lists but the ledger
-    /// does not.
-    #[cfg_attr(test, ts(type = r#""owner" | "admin" | "member" | "guest" | "banned" | "unsigned""#))]
+    /// `owner`, `admin`, `member`, `guest`, `banned`, `unsigned` for a member that the cluster lists but the ledger
+    /// does not, or `deleted` for one whose account the operator has deleted.
+    #[cfg_attr(test, ts(type = r#""owner" | "admin" | "member" | "guest" | "banned" | "unsigned" | "deleted""#))]
     pub role: String,
     /// Whether this is the requesting account.
     pub me: bool,

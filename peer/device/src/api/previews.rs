@@ -29,6 +29,10 @@ pub struct CaptionedOffer {
     /// Also obeys `.gitignore` files, and leaves out `.git`. Not for whispers.
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub gitignore: bool,
+    /// Offers a new version whenever one of these files changes. A tab has only copies, which never change.
+    #[doc(hidden)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub follow: bool,
 }
 
 impl CaptionedOffer {

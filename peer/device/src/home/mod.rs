@@ -7,6 +7,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
+mod followed;
 pub(crate) mod ignored;
 mod lan;
 mod mirrors;
@@ -52,6 +53,12 @@ pub trait FileStore: fmt::Debug + Send + Sync {
     /// Removes a pool's files that the user could no longer see or delete: copies of drag-and-dropped files, and a
     /// tab's downloads.
     fn remove_files_of(&self, pool: PoolId);
+
+    /// Like [`FileStore::remove_files_of`], when no person has asked for it. Uses the trash, if there is one.
+    #[doc(hidden)]
+    fn set_aside_files_of(&self, pool: PoolId) {
+        self.remove_files_of(pool);
+    }
     /// Returns a file's location, for use in error messages.
     fn place(&self, name: &str) -> String;
     /// Takes a short-lived lock against other threads and processes. Blocks; must not be held across an `await`.
@@ -181,7 +188,7 @@ impl Home {
         let before = self.known_pools().unwrap_or_default().into_iter().map(|known| known.pool_id);
         for gone in before.filter(|id| pools.iter().all(|known| known.pool_id != *id)) {
             if let Some(pool) = hex::decode(gone).ok().and_then(|id| PoolId::try_from(&id[..]).ok()) {
-                self.files.remove_files_of(pool);
+                self.files.set_aside_files_of(pool);
             }
         }
         self.write_json("pools.json", &pools)

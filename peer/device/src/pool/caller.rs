@@ -125,6 +125,10 @@ impl Caller {
         }
     }
 
+    pub(super) fn is_nobody(&self) -> bool {
+        matches!(*self.channel, ReplyChannel::Nobody)
+    }
+
     /// Returns a handle for aborting the request.
     pub(super) fn request_handle(&self) -> RequestHandle {
         RequestHandle(Arc::downgrade(&self.channel))

@@ -75,7 +75,12 @@ impl OpenPool {
                 caller.answer(conversation::search_history(peer, &search, self.machine.now_ms()))
             }
             Request::Retract { message } => match find_message(peer, &message) {
-                Ok(id) => self.submit_command(Command::Retract(id), Pending::Plain(caller)),
+                Ok(id) => {
+                    self.followed_versions(id)
+                        .into_iter()
+                        .for_each(|it| self.submit(Command::Retract(it), Caller::nobody()));
+                    self.submit(Command::Retract(id), caller)
+                }
                 Err(error) => refused(error),
             },
             Request::History { limit, before } => match before.map(|id| find_message(peer, &id)).transpose() {

@@ -14,7 +14,7 @@ use rockpool_peer_core::{
     CommandId, DownloadFailure, DownloadId, EntryId, FileOffer, Manifest, Now, Reply as CoreReply, Root, Time,
 };
 
-use super::caller::Caller;
+use super::caller::{Caller, SendStatus};
 use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
 use super::open::OpenPool;
@@ -75,6 +75,8 @@ struct AttemptView {
     progress: ProgressTracker,
     paths: Vec<PathBuf>,
     renamed: Vec<RenamedView>,
+    /// What the user has yet to be told.
+    notes: Vec<String>,
 }
 
 impl Downloads {
@@ -135,7 +137,7 @@ impl Downloads {
             let handled_before = rule.handled_counter;
             let new =
                 open.peer().offers().into_iter().filter(|(id, _)| id.device == device && id.counter > handled_before);
-            let new = new.filter(|(id, _)| !view::is_blocked(open.peer(), *id));
+            let new = new.filter(|(id, _)| !view::is_blocked(open.peer(), *id) && !open.peer().log().is_late(*id));
             for offer in Vec::from_iter(new.map(|(id, offer)| Offer::new(open.peer(), id, offer))) {
                 // A download of an earlier version must end first, so that this one can build on it.
                 let is_blocked = self.manager.records().any(|(root, old)| {
@@ -175,7 +177,12 @@ impl Downloads {
 
     /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
     pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
-        let is_mirrored = |mirror: &Mirror| self.manager.record(root).is_some_and(|record| mirror.contains(record));
+        // The user's own download takes the record over. The copy stays until that has all the files.
+        let is_needed =
+            |it: &DownloadRecord| it.seedable().is_none() && open.offer_roots.values().any(|it| *it == root);
+        let is_mirrored = |mirror: &Mirror| {
+            self.manager.record(root).is_some_and(|it| mirror.contains(it) || (mirror.limit.is_some() && is_needed(it)))
+        };
         open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
     }
 
@@ -469,12 +476,20 @@ impl Downloads {
         (attempt.paths, attempt.renamed) = (paths, renamed);
     }
 
+    /// Adds a warning for the caller of a running download or, if it has none or fails, for the subscribers.
+    #[doc(hidden)]
+    pub fn add_note(&mut self, root: Root, text: String) {
+        self.attempts.entry(root).or_default().notes.push(text);
+    }
+
     /// Passes the state machine's outputs to the pool and to callers, up to the next one that needs the disk.
     pub fn poll_disk(&mut self, open: &mut OpenPool) -> Option<DiskAction> {
         while let Some(output) = self.next_output(open) {
             // A download that has ended or was deleted makes room for the mirror's next one.
-            let has_room =
-                matches!(output, ManagerOutput::Ended(_) | ManagerOutput::Answer(_, Ok(Answer::Deleted { .. })));
+            let has_room = matches!(
+                output,
+                ManagerOutput::Ended(_) | ManagerOutput::Answer(_, Ok(Answer::Deleted { .. } | Answer::Done))
+            );
             open.has_new_offers |= has_room && open.mirror.as_ref().is_some_and(|mirror| mirror.limit.is_some());
             match output {
                 ManagerOutput::Disk(action) => return Some(action),
@@ -484,7 +499,9 @@ impl Downloads {
                 ManagerOutput::Answer(request, answer) => {
                     self.answer(open, request, answer.map_err(download_views::error))
                 }
-                ManagerOutput::Ended(root) => drop(self.attempts.remove(&root)),
+                ManagerOutput::Ended(root) => {
+                    self.attempts.remove(&root).into_iter().flat_map(|it| it.notes).for_each(|text| open.warn(text))
+                }
             }
         }
         self.update_new_callers();
@@ -497,6 +514,11 @@ impl Downloads {
 
     fn answer(&mut self, open: &OpenPool, request: RequestId, answer: Result<Answer, ApiError>) {
         let (then, Some(caller)) = (self.manifest_uses.remove(&request), self.callers.remove(&request)) else { return };
+        if let Ok(Answer::Downloaded { manifest, .. }) = &answer
+            && let Some(attempt) = self.attempts.get_mut(&manifest.root()).filter(|_| !caller.is_nobody())
+        {
+            attempt.notes.retain(|text| caller.event(Event::Warning { text: text.clone() }) != SendStatus::Yes);
+        }
         match (then, answer) {
             (Some(ManifestUse::List { only, from }), Ok(Answer::Manifest { manifest, .. })) => {
                 caller.answer(file_lists::page(&manifest, &only, from).map(Reply::Files));

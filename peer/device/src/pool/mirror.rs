@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rockpool_peer_core::downloads::{Destination, DownloadManager, DownloadRecord, Offer, RecordState, Request};
-use rockpool_peer_core::{Peer, Root, Time};
+use rockpool_peer_core::{Kind, Peer, Root, Time};
 
 use super::mirror_plan::{Candidate, plan};
-use super::view;
+use super::{offer_versions, view};
 use crate::api::{ApiError, MirrorView};
 
 /// The space counted for each file besides its content: a block of the file system.
@@ -53,14 +53,18 @@ impl Mirror {
         let records = Vec::from_iter(manager.records().filter(|(_, record)| self.contains(record)));
         let offers = if self.limit.is_some() { peer.offers() } else { Vec::new() };
         let (mut candidates, mut by_root) = (Vec::new(), BTreeMap::new());
-        let is_own = |root| offers.iter().any(|(id, it)| id.device == peer.device_id() && it.manifest_root == root);
+        let is_own = |root| offers.iter().any(|(id, it)| peer.serves_offer(*id) && it.manifest_root == root);
+        // After a restore, or when a read finds damage, a finished download has nothing to serve.
+        let is_complete =
+            |root| manager.record(root).is_some_and(|it| it.state == RecordState::Finished) && peer.serves(root);
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
             let is_users = record.is_some_and(|it| !self.contains(it) && it.state != RecordState::Gone);
-            if !is_users && !is_own(root) && !view::is_blocked(peer, id) && peer.log().whisper_info(id).is_none() {
+            let is_wanted = !is_own(root) && !view::is_blocked(peer, id) && !peer.log().is_late(id);
+            if !is_users && (is_wanted || is_complete(root)) && peer.log().whisper_info(id).is_none() {
                 let bytes = disk_bytes(offer.size_bytes, offer.file_count);
                 let is_available = peer.present().contains(&id.device) || peer.seeders_in_reach(root) > 0;
-                candidates.push(Candidate { root, bytes, is_available });
+                candidates.push(Candidate { root, bytes, is_available, is_complete: is_complete(root) });
                 by_root.entry(root).or_insert((id, offer));
             }
         }
@@ -72,6 +76,12 @@ impl Mirror {
             )
         };
         let held: BTreeMap<Root, u64> = records.iter().map(|&(root, record)| (root, size(root, record))).collect();
+        // An earlier version stays until its successor is here.
+        for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
+            if offer_versions::current_version(peer, record).is_some_and(|(_, new)| !peer.serves(new.manifest_root)) {
+                candidates.push(Candidate { root, bytes: held[&root], is_available: false, is_complete: true });
+            }
+        }
         let mut plan = plan(self.limit.map_or(0, NonZeroU64::get), &candidates, &held);
 
         let is_retry_due = self.retry_at <= now;
@@ -79,16 +89,23 @@ impl Mirror {
             self.retry_at = now.after(RETRY_INTERVAL);
         }
         let must_restart = |&(root, record): &(Root, &DownloadRecord)| {
-            is_retry_due && record.failure.is_some() && manager.is_idle(root) && !plan.evict.contains(&root)
+            let is_lost = record.state == RecordState::Finished && !is_complete(root);
+            is_retry_due
+                && (record.failure.is_some() || is_lost)
+                && manager.is_idle(root)
+                && !plan.evict.contains(&root)
         };
         let restarts = Vec::from_iter(records.iter().copied().filter(must_restart).map(|(root, _)| root));
         let running = Vec::from_iter(manager.running().filter(|root| held.contains_key(root)));
-        let busy = running.iter().filter(|root| peer.seeders_in_reach(**root) > 0).count();
+        let busy = running
+            .iter()
+            .filter(|root| peer.seeders_in_reach(**root) > 0 && !peer.is_download_waiting(**root))
+            .count();
         plan.fetch.truncate(DOWNLOADS_MAX.saturating_sub(busy));
         // A download that is neither idle nor running is being deleted already, or is about to start or end.
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
 
-        let finished = records.iter().filter(|(_, record)| record.state == RecordState::Finished).count();
+        let finished = records.iter().filter(|(root, _)| is_complete(*root)).count();
         self.usage.used_bytes = held.values().fold(0, |sum, bytes| sum.saturating_add(*bytes));
         (self.usage.offers, self.usage.fetching) = (finished as u64, (records.len() - finished) as u64);
         let get = |root: Root| {
@@ -97,7 +114,15 @@ impl Mirror {
             Some(Request::Get { offer: Offer::new(peer, id, offer), destination })
         };
         let gets = plan.fetch.into_iter().chain(restarts).filter_map(get);
-        plan.evict.into_iter().map(Request::Delete).chain(gets).collect()
+        // The driver moves a retired download's files to the trash. What a person or retention has erased must not linger there.
+        let evict = |root| {
+            let offer = manager.record(root).and_then(|record| record.offer);
+            let is_erased = offer
+                .and_then(|id| peer.log().entry(id))
+                .is_some_and(|it| it.kind == Kind::FileOffer && it.is_dropped());
+            if is_erased || self.limit.is_none() { Request::Delete(root) } else { Request::Retire(root) }
+        };
+        plan.evict.into_iter().map(evict).chain(gets).collect()
     }
 }
 

@@ -25,6 +25,7 @@
 //! | `caller`, `lines`, `api_clients`, `broadcast_clients` | API clients and their queues |
 //! | `downloads`, `download_views` | the download manager's callers, list and errors |
 //! | `file_lists`, `offer_versions` | an offer's files; past offers and their versions |
+//! | `followed` | the offers whose changes go out unasked |
 //! | `uploads`, `transfer_settings` | who fetches from this device; rate limits and accepted devices |
 //! | `mirror`, `mirror_plan` | downloads all offers within a disk limit, to serve them |
 //! | `board`, `board_watchers`, `svg` | the board: requests, long polling, export |
@@ -44,6 +45,7 @@ mod downloads;
 mod environment;
 mod events;
 mod file_lists;
+mod followed;
 pub mod lines;
 mod live;
 mod machine;

@@ -18,6 +18,7 @@ use rockpool_trust::RuleViolation;
 use super::api_clients::ApiClients;
 use super::caller::{Caller, RequestHandle, Subscriber};
 use super::environment::Environment;
+use super::followed::Followed;
 use super::machine::{Machine, Pending};
 use super::mirror::Mirror;
 use super::paths::Paths;
@@ -113,6 +114,8 @@ pub struct OpenPool {
     pub(super) has_new_offers: bool,
     /// The roots of the open offers, since the log drops a retracted offer before its event is reported.
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
+    pub(super) followed: Followed,
+    late_revision: u64,
     catch_up: Interval,
     ending: Option<CloseReason>,
     /// Until when a requested close waits for the mailbox.
@@ -140,6 +143,7 @@ impl OpenPool {
         let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(seed), secrets }, restored, wall_clock);
         let recovery = RecoveryWatch::open(&home, pool, &mut machine.peer, &commits);
         let transfer_settings = home.transfer_settings()?;
+        let followed = Followed::load(&home, pool)?;
         let ignored = home.ignored_people()?.by_account();
         let uplink = Uplink::new(connect(machine.peer.device_id())?);
         let mut catch_up = interval(SKIPPED_REPORT_INTERVAL);
@@ -163,6 +167,8 @@ impl OpenPool {
             held_previews: Vec::new(),
             has_new_offers: false,
             offer_roots: BTreeMap::new(),
+            followed,
+            late_revision: 0,
             catch_up,
             ending: None,
             flush_until: None,
@@ -243,6 +249,11 @@ impl OpenPool {
         self.copy_commits_of_short_ledger();
         while let Some(output) = self.machine.peer.poll_output() {
             self.handle_output(output);
+        }
+        // Marks and edits of messages have changed, so front ends read the history again.
+        if std::mem::replace(&mut self.late_revision, self.machine.peer.log().late_revision()) != self.late_revision {
+            self.has_new_offers = true;
+            self.publish(Event::Skipped { count: 0 });
         }
     }
 

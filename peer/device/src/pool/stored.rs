@@ -88,7 +88,7 @@ impl OpenPool {
 fn notice_event(peer: &Peer, reason: NoticeReason, notice: &Notice) -> Event {
     let Notice { id, at_ms, text, read } = notice.clone();
     let edited_since_announced = reason == NoticeReason::Announced && peer.message(id).is_some_and(|it| it.edited);
-    let (from, muted) = (view::device_view(peer, id.device), peer.ignores(id.device).is_some());
+    let (from, muted) = (view::author_view(peer, id), peer.ignores(id.device).is_some());
     let view = NoticeView { id: view::message_id(id), from, at_ms, text, read, edited_since_announced, muted };
     match reason {
         NoticeReason::Tagged => Event::Notice(view),

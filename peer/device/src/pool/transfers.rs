@@ -150,7 +150,9 @@ pub fn offer_command(manifest: Manifest, to: Option<Recipient>) -> Command {
 /// Returns this device's existing pool-wide offer of `root`, if any, to avoid a duplicate. Whispered offers are always
 /// repeated, since the recipient may have new devices.
 pub fn offered_already(peer: &Peer, root: Root, to: Option<Recipient>) -> Option<EntryId> {
-    view::own_offers_of(peer, root).into_iter().find(|id| to.is_none() && peer.log().whisper_info(*id).is_none())
+    view::own_offers_of(peer, root)
+        .into_iter()
+        .find(|id| to.is_none() && peer.serves_offer(*id) && peer.log().whisper_info(*id).is_none())
 }
 
 /// Returns the view of the offer in a log entry.

@@ -38,11 +38,15 @@ impl OpenPool {
             relay: upload.is_relay,
             partial: upload.is_partial,
         };
-        let upload_view = |(_, offer): (EntryId, &FileOffer)| UploadView {
+        let upload_view = |(id, offer): (EntryId, &FileOffer)| UploadView {
             offer: offer.manifest_root.to_string(),
             name: sanitize_file_name(offer.name.as_bytes()),
             bytes: offer.size_bytes,
-            paused: self.paused_offers.get(&offer.manifest_root).cloned(),
+            paused: self.paused_offers.get(&offer.manifest_root).cloned().or_else(|| {
+                let is_lost = id.device == peer.device_id() && !peer.serves(offer.manifest_root);
+                is_lost
+                    .then(|| "this device has no record of its files; send them again, or get them from another".into())
+            }),
             receivers: uploads.iter().filter(|(root, _)| *root == offer.manifest_root).map(receiver).collect(),
         };
         listed.into_iter().map(upload_view).collect()

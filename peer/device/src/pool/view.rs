@@ -31,6 +31,18 @@ pub(super) fn device_view(peer: &Peer, id: DeviceId) -> DeviceView {
     }
 }
 
+/// Returns the view of an entry's device. If the entry may come from a thief or a former member, the author's name says so:
+/// every front end shows that, and a program that compares names is not misled.
+pub(super) fn author_view(peer: &Peer, id: EntryId) -> DeviceView {
+    let (mut view, directory) = (device_view(peer, id.device), peer.directory());
+    let is_dated_after = |since_ms| peer.log().entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms);
+    if peer.log().is_late(id) || directory.invalid_since_ms(id.device).is_some_and(is_dated_after) {
+        let is_revoked = directory.device(id.device).is_some_and(|device| device.revoked_at_ms.is_some());
+        view.author += if is_revoked { " [revoked device]" } else { " [former member]" };
+    }
+    view
+}
+
 /// Returns the view of a current or former member.
 pub(super) fn person_view(peer: &Peer, account: AccountId) -> PersonView {
     let member = peer.directory().members().find(|member| member.account == account);
@@ -73,7 +85,7 @@ pub(super) fn message_view(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Opt
     };
     Some(MessageView {
         id: message_id(entry.id),
-        from: device_view(peer, entry.id.device),
+        from: author_view(peer, entry.id),
         at_ms: entry.shown_ms(now_ms),
         retracted,
         marks: Box::new(message_metadata(peer, entry.id, &said)),
@@ -93,7 +105,7 @@ pub(super) fn message_or_offer(peer: &Peer, id: EntryId, now_ms: u64) -> Option<
         let said = peer.offer_as_message(id).filter(|_| !is_blocked(peer, id))?;
         Some(MessageView {
             id: message_id(id),
-            from: device_view(peer, id.device),
+            from: author_view(peer, id),
             at_ms: peer.log().entry(id)?.shown_ms(now_ms),
             retracted: false,
             marks: Box::new(message_metadata(peer, id, &said)),
@@ -185,7 +197,7 @@ pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u6
         name: sanitize_file_name(offer.name.as_bytes()),
         files: u64::from(offer.file_count),
         bytes: offer.size_bytes,
-        from: device_view(peer, id.device),
+        from: author_view(peer, id),
         whispered_to: peer.log().whisper_info(id).map(|heard| format_recipient(peer, heard.to)),
         seeders: peer.seeders_in_reach(offer.manifest_root),
         at_ms: peer.log().entry(id).map_or(0, |entry| entry.shown_ms(now_ms)),

@@ -52,16 +52,28 @@ impl Download {
         folder.open_dir(name).map(Some).map_err(|error| self.io_error(Some(item), error))
     }
 
-    /// Gives an abandoned download's folders their final modes, but leaves them writable for deleting or resuming it.
+    /// Gives an abandoned download's folders their final modes.
     pub(super) fn end_folder_privacy(&self) {
-        for item in self.made().into_iter().filter_map(|position| self.manifest.items().get(position as usize)) {
+        self.set_final_modes(
+            self.made().into_iter().filter_map(|position| self.manifest.items().get(position as usize)),
+        );
+    }
+
+    fn set_final_modes<'a>(&self, folders: impl Iterator<Item = &'a Item>) {
+        for item in folders {
             if let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip)
                 && let Ok(Some(folder)) = self.open_subfolder(&parent, &item.path, item, IfMissing::Skip)
             {
-                let mode = modes::downloaded_folder_mode(item.mode()) | 0o700;
+                let mode = modes::downloaded_folder_mode(item.mode());
                 let _ = rockpool_os::folder::set_mode(&folder, mode);
             }
         }
+    }
+
+    /// Lets the owner change the folders that an earlier release made read-only because the sender's were.
+    pub(crate) fn unlock_folders(&self) {
+        let made = self.made().into_iter().filter_map(|position| self.manifest.items().get(position as usize));
+        self.set_final_modes(made.filter(|item| item.mode() & 0o200 == 0));
     }
 
     fn create_subfolder(&self, folder: &Dir, path: &[FileName]) -> io::Result<()> {

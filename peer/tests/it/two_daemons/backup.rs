@@ -19,7 +19,9 @@ async fn device_restored_from_a_backup_of_an_open_pool_loses_no_message_and_keep
     for (name, seed) in [("lost", 1), ("new", 2)] {
         fs::write(folder.join(name), pseudo_random_bytes(seed, 50_000)).unwrap();
     }
-    ann.offer(&folder.join("lost")).await;
+    let lost = ann.offer(&folder.join("lost")).await;
+    bob.wait_for_offer(&lost.id).await;
+    bob.download(&lost.id, &bob.folder().join("kept")).await.unwrap();
     ann.send_text("after the backup").await;
     bob.wait_for_message("after the backup").await;
     ann.close().await;
@@ -38,7 +40,9 @@ async fn device_restored_from_a_backup_of_an_open_pool_loses_no_message_and_keep
         assert_eq!(device.texts().await, ["in the backup", "after the backup", "alone"]);
     }
     ann.expect(&["status"], 0, &["sent again under new ids"]).await;
-    wait_until(async || matches!(&bob.offers().await[..], [only] if only.id == offer.id)).await;
+    wait_until(async || bob.offers().await.len() == 2).await;
+    ann.expect(&["status"], 0, &["no record of its files"]).await;
+    ann.download(&lost.id, &folder.join("back")).await.unwrap();
     bob.download(&offer.id, &bob.folder().join("first")).await.unwrap();
     ann.close().await;
     ann.reopen(&hub).await;

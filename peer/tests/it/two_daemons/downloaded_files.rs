@@ -86,7 +86,7 @@ async fn download_preserves_names_and_modes() {
         fs::write(from.join(name), pseudo_random_bytes(number as u8, number * 2_000)).unwrap();
     }
     fs::write(from.join(OsStr::from_bytes(b"caf\xe9")), b"latin").unwrap();
-    let modes = [("Makefile", 0o775), ("makefile", 0o400), ("xt_A.h", 0o4755), ("xt_a.h", 0o604), ("Set/in", 0o500)];
+    let modes = [("Makefile", 0o775), ("makefile", 0o400), ("xt_A.h", 0o4755), ("xt_a.h", 0o604), ("Set/in", 0o710)];
     for (name, mode) in modes {
         fs::set_permissions(from.join(name), fs::Permissions::from_mode(mode)).unwrap();
     }

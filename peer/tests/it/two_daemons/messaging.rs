@@ -87,8 +87,7 @@ async fn device_restored_from_backup_replaces_a_stale_offer_and_can_still_send()
     let folder = tempfile::tempdir().unwrap();
     let (file, backup) = (folder.path().join("file"), folder.path().join("backup"));
     fs::write(&file, pseudo_random_bytes(6, 1_000)).unwrap();
-    let offer = ann.offer(&file).await;
-    bob.wait_for_offer(&offer.id).await;
+    let offer = ann.send_to(&bob, &[file.to_str().unwrap(), "--follow"]).await;
     ann.close().await;
     fs::copy(ann.home.store_path(), &backup).unwrap();
     ann.reopen(&hub).await;
@@ -99,7 +98,7 @@ async fn device_restored_from_backup_replaces_a_stale_offer_and_can_still_send()
     fs::copy(&backup, ann.home.store_path()).unwrap();
     fs::write(&file, "changed").unwrap();
     ann.reopen(&hub).await;
-    wait_until(async || matches!(&bob.offers().await[..], [only] if only.id != offer.id)).await;
+    wait_until(async || matches!(&bob.offers().await[..], [only] if only.id != offer)).await;
     ann.send_text("still here").await;
     bob.wait_for_message("still here").await;
 }

@@ -23,7 +23,7 @@ async fn a_revoked_device_stops_at_once() {
 
 /// The removed member's program keeps running, as if it missed or ignored the cluster's notification.
 #[tokio::test(flavor = "multi_thread")]
-async fn removed_member_is_unlinked_and_later_messages_are_dropped() {
+async fn removed_member_is_unlinked_and_later_messages_are_marked() {
     let hub = Hub::start().await;
     let ann = TestDevice::open(&hub, "ann").await;
     let bob = TestDevice::open(&hub, "bob").await;
@@ -37,6 +37,8 @@ async fn removed_member_is_unlinked_and_later_messages_are_dropped() {
 
     hub.remove_member("bob", &["ann"]);
     ann.wait_for_links(1).await;
+    // Dates count in milliseconds.
+    tokio::time::sleep(Duration::from_millis(2)).await;
     bob.send_text("after").await;
     // Cid has not learned of Bob's removal yet, and so still receives his message.
     cid.wait_for_message("after").await;
@@ -48,7 +50,8 @@ async fn removed_member_is_unlinked_and_later_messages_are_dropped() {
     cid.send_text("neither did I").await;
     ann.wait_for_message("neither did I").await;
     for person in [&ann, &cid] {
-        let texts: Vec<_> = person.history().await.into_iter().map(|message| message.text).collect();
-        assert_eq!(texts, ["before", "did you hear that", "neither did I"], "{}", person.name);
+        person.wait_for_message("after").await;
+        let authors = Vec::from_iter(person.history().await.into_iter().map(|message| message.from.author));
+        assert_eq!(authors, ["bob", "bob [former member]", "cid", "cid"], "{}", person.name);
     }
 }

@@ -9,7 +9,7 @@ async fn offer_project(ann: &TestDevice, bob: &TestDevice) -> String {
     write_files(ann.folder(), &[("proj/notes.txt", "one")]);
     fs::write(ann.folder().join("proj/video"), pseudo_random_bytes(1, VIDEO_BYTES)).unwrap();
     bob.expect(&["limit", "--down", "100kB"], 0, &[]).await;
-    ann.send_to(bob, &["proj"]).await
+    ann.send_to(bob, &["proj", "--follow"]).await
 }
 
 async fn set_download_limit(device: &TestDevice, bytes_per_second: u64) {
@@ -96,7 +96,7 @@ async fn edit_that_keeps_size_and_time_is_found_when_the_file_is_read() {
     let (ann, bob) = open_pair(&hub).await;
     let file = ann.folder().join("a");
     fs::write(&file, pseudo_random_bytes(1, 1 << 20)).unwrap();
-    let (id, modified) = (ann.send_to(&bob, &["a"]).await, file.metadata().unwrap().modified().unwrap());
+    let (id, modified) = (ann.send_to(&bob, &["a", "--follow"]).await, file.metadata().unwrap().modified().unwrap());
     fs::write(&file, pseudo_random_bytes(2, 1 << 20)).unwrap();
     fs::File::open(&file).unwrap().set_modified(modified).unwrap();
     let download = bob.download(&id, &bob.folder().join("in")).await.unwrap();
@@ -118,4 +118,50 @@ async fn finished_download_is_seeded_after_its_file_got_another_inode() {
     let cleo = TestDevice::open(&hub, "cleo").await;
     cleo.wait_for_offer(&id).await;
     assert_eq!(cleo.download(&id, &cleo.folder().join("in")).await.unwrap().received_bytes, 100_000);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_file_is_shared_only_by_another_send_and_the_old_one_can_be_restored() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    let to = bob.folder().join("in");
+    write_files(ann.folder(), &[("docs/scan", "public"), ("docs/other", "same")]);
+    fs::set_permissions(ann.folder().join("docs"), fs::Permissions::from_mode(0o555)).unwrap();
+    let old = ann.send_to(&bob, &["docs"]).await;
+    bob.download(&old, &to).await.unwrap();
+    assert_eq!(mode(&to.join("docs")) & 0o700, 0o700);
+    fs::set_permissions(to.join("docs/scan"), fs::Permissions::from_mode(0o600)).unwrap();
+
+    ann.close().await;
+    write_files(ann.folder(), &[("docs/scan", "private")]);
+    ann.reopen(&hub).await;
+    wait_until(async || ann.uploads().await[0].paused.is_some()).await;
+    ann.expect(&["status"], 0, &["scan changed", "not shared"]).await;
+    assert_eq!(Vec::from_iter(ann.offers().await.into_iter().map(|offer| offer.id)), [old]);
+
+    fs::set_permissions(ann.folder().join("docs"), fs::Permissions::from_mode(0o755)).unwrap();
+    fs::remove_file(ann.folder().join("docs/other")).unwrap();
+    let new = ann.send_to(&bob, &["docs"]).await;
+    bob.expect(&["get", &new, "--to", "in", "--replace"], 0, &["there before", "2 earlier files", "trash restore 1"])
+        .await;
+    assert_eq!((list_files(&to), mode(&to.join("docs/scan"))), (vec!["docs/scan=private".to_owned()], 0o600));
+    bob.expect(&["trash", "show", "1"], 0, &["docs/other", "docs/scan"]).await;
+    bob.expect(&["trash", "restore", "1"], 0, &[]).await;
+    assert_eq!(list_files(&to), ["docs/other=same", "docs/scan=private", "docs/scan (1)=public"]);
+    bob.expect(&["trash"], 0, &["empty"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retracting_a_followed_offer_ends_its_versions() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("notes", "one")]);
+    ann.send_to(&bob, &["notes", "--follow"]).await;
+    let first = ann.offers().await.remove(0);
+    ann.close().await;
+    write_files(ann.folder(), &[("notes", "one, two")]);
+    ann.reopen(&hub).await;
+    wait_until(async || bob.offers().await.iter().all(|offer| offer.id != first.id)).await;
+    ann.send_request(Request::Retract { message: first.marks.message }).await.unwrap();
+    wait_until(async || bob.offers().await.is_empty()).await;
 }

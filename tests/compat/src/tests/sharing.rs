@@ -81,8 +81,10 @@ fn old_offers_of_every_kind_are_served() -> Result<()> {
         fs::rename(root.join("files/paused.txt"), shared.join("paused.txt"))?;
         fs::write(shared.join("for one device.txt"), "changed")?;
         fetch(&env, &absent, &["paused.txt"])?;
-        let version = wait_for_item(&absent, &["offers"], |it| it["name"] == "for one device.txt" && it["bytes"] == 7)?;
-        ensure!(version["whispered_to"].is_string(), "the new version of a whispered offer is public: {version}");
+        // An old offer has no consent to new content.
+        wait_for_item(&sender, &["uploads"], |it| {
+            it["name"] == "for one device.txt" && it["paused"].as_str().is_some_and(|why| why.ends_with("changed"))
+        })?;
 
         ensure_deleted_by(&sender, &fetched.join("piped.txt"), || {
             sender.must(&["withdraw", &offer_id(&sender, "piped.txt")?])

@@ -239,10 +239,11 @@ fn download_resumes_after_sender_is_killed() -> Result<()> {
 }
 
 #[test]
-fn file_modified_during_transfer_arrives_as_its_new_version() -> Result<()> {
+fn followed_file_modified_during_transfer_arrives_as_its_new_version() -> Result<()> {
     let fixture = Fixture::new()?;
     let (_at_ann, mut at_bob) = fixture.open_and_link()?;
     let offer = fixture.offer_generated_file("draft", 256 << 20, &mut at_bob)?;
+    fixture.ann.must(&["send", "--follow", &fixture.folder.path().join("draft").to_string_lossy()])?;
     let to = fixture.folder.path().join("to");
     let mut get = RunningDownload::start(&fixture.bob, &offer, &to)?;
     get.wait_until_received(16 << 20)?;

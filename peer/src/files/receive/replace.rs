@@ -1,0 +1,229 @@
+//! Replaces the files of earlier downloads.
+//!
+//! A changed file is first finished like any other, as `name (1)`. When the whole download is durable, the old file goes
+//! to the trash and the new one takes its name. An old file is touched only if it still has exactly the content that was
+//! downloaded.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use cap_std::fs::Dir;
+use rockpool_os::file::{mode, set_mode};
+use rockpool_os::folder::{exchange, file_number};
+use rockpool_peer_core::names::collision_key;
+use rockpool_peer_core::{FileName, Item, ItemKind};
+
+use super::rename::rename_no_replace;
+use super::{Download, IfMissing, Result, indexed_files};
+use crate::files::trash::TrashBatch;
+use crate::files::walk::FileStamp;
+
+impl Download {
+    /// Replaces the unedited files that `old` created and that this finished download has changed. If `prunes`, also
+    /// removes those that it lacks.
+    pub(crate) fn replace_files_of(
+        &self,
+        old: &Download,
+        was_created: impl Fn(u32) -> bool,
+        prunes: bool,
+        trash: &mut TrashBatch,
+    ) -> Result<()> {
+        if old.root_path != self.root_path {
+            return Ok(());
+        }
+        let position_of = |item: &Item| self.manifest.items().binary_search_by(|it| it.path.cmp(&item.path)).ok();
+        // Compare inodes as well as paths, since names that differ in the offer may be one name on this file system.
+        let in_use: BTreeSet<PathBuf> = self.state.lock().finished.values().cloned().collect();
+        let inodes = BTreeSet::from_iter(in_use.iter().filter_map(|path| file_number(&self.root, path).ok()));
+        let mut spellings = Spellings::new(&self.root, &in_use);
+        for (old_position, old_item) in indexed_files(&old.manifest).filter(|(position, _)| was_created(*position)) {
+            let position = position_of(old_item).map(|position| position as u32);
+            let is_kept = match position {
+                Some(at) => self.is_skipped(at) || self.manifest.file(at) == old.manifest.file(old_position),
+                None => !prunes || !self.skipped.is_empty(),
+            };
+            let Some((parent, name, stamp)) = (if is_kept { None } else { old.find_unedited(old_item)? }) else {
+                continue;
+            };
+            let folder = old.layout.local_path(&old_item.path[..old_item.path.len() - 1]);
+            let finished = position.and_then(|position| self.state.lock().finished.get(&position).cloned());
+            let new_name = finished.as_deref().filter(|path| path.parent() == Some(&folder)).and_then(Path::file_name);
+            let failed = |error| self.io_error(Some(old_item), error);
+            let is_new_file = file_number(&parent, name.as_ref()).is_ok_and(|inode| inodes.contains(&inode));
+            let path = folder.join(&name);
+            let mut discard = |name: &OsStr| trash.take(&parent, name, &self.root_path, &path);
+            match position.zip(new_name) {
+                _ if spellings.is_in_use(&path) || is_new_file => {}
+                // The new file has the proper name already if the old one was stored as `name (1)`.
+                Some((position, new_name)) if new_name != self.layout.local_name(&old_item.path) => {
+                    keep_chosen_mode(&parent, new_name, &name, old.final_mode(old_item)).map_err(failed)?;
+                    let is_replaced = replace_if_unedited(&parent, new_name, &name, stamp, discard).map_err(failed)?;
+                    if is_replaced {
+                        self.set_finished(position, &self.manifest.items()[position as usize], &name, None);
+                    }
+                }
+                _ if stamp_of(&parent, &name).is_ok_and(|now| now == stamp) => discard(&name).map_err(failed)?,
+                _ => {}
+            }
+        }
+        old.remove_empty_folders(|item| prunes && position_of(item).is_none());
+        Ok(())
+    }
+
+    /// Removes the unedited files and the folders that `old` created where this download needs the other kind. They
+    /// cannot wait until the download is complete, since a folder has no numbered name.
+    pub(crate) fn make_room_among(
+        &self,
+        old: &Download,
+        was_created: impl Fn(u32) -> bool,
+        trash: &mut TrashBatch,
+    ) -> Result<()> {
+        if old.root_path != self.root_path {
+            return Ok(());
+        }
+        old.unlock_folders();
+        let items = self.manifest.items();
+        let is_wanted_as = |path: &[FileName], is_file: bool| {
+            let position = items.binary_search_by(|it| it.path.as_slice().cmp(path));
+            position.is_ok_and(|at| items[at].is_file() == is_file && !self.is_skipped(at as u32))
+        };
+        let is_in_the_way = |item: &Item| {
+            is_wanted_as(&item.path, !item.is_file())
+                || (1..item.path.len()).any(|depth| is_wanted_as(&item.path[..depth], true))
+        };
+        for (_, item) in indexed_files(&old.manifest).filter(|(at, item)| was_created(*at) && is_in_the_way(item)) {
+            if let Some((parent, name, stamp)) = old.find_unedited(item)?
+                && stamp_of(&parent, &name).is_ok_and(|now| now == stamp)
+            {
+                let path = old.layout.local_path(&item.path).with_file_name(&name);
+                trash.take(&parent, &name, &self.root_path, &path).map_err(|error| self.io_error(Some(item), error))?;
+            }
+        }
+        old.remove_empty_folders(is_in_the_way);
+        Ok(())
+    }
+
+    /// Removes the chosen folders that this download created, unless they hold anything.
+    fn remove_empty_folders(&self, is_chosen: impl Fn(&Item) -> bool) {
+        let made = self.made().into_iter().rev().filter_map(|position| self.manifest.items().get(position as usize));
+        for item in made.filter(|item| is_chosen(item)) {
+            if let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip) {
+                let _ = parent.remove_dir(self.layout.local_name(&item.path));
+            }
+        }
+    }
+
+    /// Finds an item's file if it still has the downloaded content. The metadata is from before it was hashed.
+    fn find_unedited(&self, item: &Item) -> Result<Option<(Dir, OsString, FileStamp)>> {
+        let ItemKind::File { size_bytes, root, .. } = item.kind else { return Ok(None) };
+        let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip) else { return Ok(None) };
+        let found = self.find_identical_file(&parent, item, size_bytes, root)?;
+        Ok(found.map(|(name, _, stamp)| (parent, name, stamp)))
+    }
+}
+
+fn stamp_of(folder: &Dir, name: &OsStr) -> io::Result<FileStamp> {
+    Ok(FileStamp::of(&folder.open(name)?.into_std().metadata()?))
+}
+
+/// Gives `new` the name `old` if that file still has `stamp`, and passes the old file to `discard`. Returns whether it did.
+fn replace_if_unedited(
+    folder: &Dir,
+    new: &OsStr,
+    old: &OsStr,
+    stamp: FileStamp,
+    mut discard: impl FnMut(&OsStr) -> io::Result<()>,
+) -> io::Result<bool> {
+    let is_unedited = |name| stamp_of(folder, name).is_ok_and(|now| now == stamp);
+    if !is_unedited(old) {
+        return Ok(false);
+    }
+    if !exchange(folder, new, old)? {
+        return discard(old).and_then(|()| rename_no_replace(folder, new, old)).map(|()| true);
+    }
+    // An editor may have saved between the check and the exchange.
+    match is_unedited(new).then(|| discard(new)) {
+        Some(Ok(())) => Ok(true),
+        failed => exchange(folder, new, old).and(failed.transpose()).map(|_| false),
+    }
+}
+
+/// Gives `new` the permissions that the user has set on `old`, which was downloaded with the mode `given`.
+fn keep_chosen_mode(folder: &Dir, new: &OsStr, old: &OsStr, given: u32) -> io::Result<()> {
+    let (chosen, new) = (mode(&folder.open(old)?.into_std().metadata()?) & 0o777, folder.open(new)?.into_std());
+    // New content becomes executable only by the download's own option.
+    if chosen == given { Ok(()) } else { set_mode(&new, chosen & (mode(&new.metadata()?) | 0o666)) }
+}
+
+/// Tells whether a path is one of a download's files under another spelling, which inode numbers do not show everywhere.
+struct Spellings<'a> {
+    root: &'a Dir,
+    in_use: BTreeMap<Vec<u8>, Vec<&'a Path>>,
+    listings: BTreeMap<PathBuf, BTreeSet<OsString>>,
+}
+
+impl<'a> Spellings<'a> {
+    fn new(root: &'a Dir, paths: &'a BTreeSet<PathBuf>) -> Spellings<'a> {
+        let mut in_use = BTreeMap::<_, Vec<&Path>>::new();
+        paths.iter().for_each(|path| in_use.entry(folded(path)).or_default().push(path));
+        Spellings { root, in_use, listings: BTreeMap::new() }
+    }
+
+    /// Two spellings are two files only if their folders list both.
+    fn is_in_use(&mut self, path: &Path) -> bool {
+        let similar = self.in_use.get(&folded(path)).cloned().unwrap_or_default();
+        similar.into_iter().any(|other| other == path || !(self.is_listed(other) && self.is_listed(path)))
+    }
+
+    fn is_listed(&mut self, path: &Path) -> bool {
+        path.ancestors().filter_map(|it| it.parent().zip(it.file_name())).all(|(parent, name)| {
+            let read = || {
+                self.root
+                    .read_dir(Path::new(".").join(parent))
+                    .into_iter()
+                    .flatten()
+                    .flatten()
+                    .map(|entry| entry.file_name())
+                    .collect()
+            };
+            self.listings.entry(parent.to_owned()).or_insert_with(read).contains(name)
+        })
+    }
+}
+
+fn folded(path: &Path) -> Vec<u8> {
+    collision_key(&FileName::from(path.as_os_str().as_encoded_bytes().to_vec())).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_spelling_is_the_same_file_unless_both_are_listed() {
+        let folder = tempfile::tempdir().unwrap();
+        let root = Dir::open_ambient_dir(folder.path(), cap_std::ambient_authority()).unwrap();
+        let in_use = BTreeSet::from([PathBuf::from("foo.txt")]);
+        root.write("FOO.txt", "").unwrap();
+        assert!(Spellings::new(&root, &in_use).is_in_use("FOO.txt".as_ref()));
+        assert!(!Spellings::new(&root, &in_use).is_in_use("bar.txt".as_ref()));
+        root.write("foo.txt", "").unwrap();
+        let is_one_file = root.entries().unwrap().count() == 1;
+        assert_eq!(Spellings::new(&root, &in_use).is_in_use("FOO.txt".as_ref()), is_one_file);
+    }
+
+    #[test]
+    fn file_that_is_edited_after_it_was_hashed_is_not_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let dir = Dir::open_ambient_dir(folder.path(), cap_std::ambient_authority()).unwrap();
+        dir.write("a", "old").and_then(|()| dir.write("a (1)", "new")).unwrap();
+        let stamp = stamp_of(&dir, "a".as_ref()).unwrap();
+        dir.write("a", "edited").unwrap();
+        assert!(
+            !replace_if_unedited(&dir, "a (1)".as_ref(), "a".as_ref(), stamp, |name| dir.remove_file(name)).unwrap()
+        );
+        assert_eq!(["a", "a (1)"].map(|name| dir.read_to_string(name).unwrap()), ["edited", "new"]);
+    }
+}
