@@ -162,9 +162,12 @@ acme: build ## A node gets, keeps and renews its certificate for browsers from D
 	@scripts/lab pebble curl openssl
 	@scripts/acme
 
-mutants: ## Plant bugs in a copy of the engine; the simulator must detect each; ONLY=vote-forgotten
+mutants: ## Plant bugs in a copy of the engine and the peer; the simulator must detect each; ONLY=vote-forgotten
 	@scripts/setup
 	@scripts/mutants --seeds $(SEEDS) $$(tr , ' ' <<<'$(ONLY)')
+
+years: build ## Histories of a pool on real processes and folders, from fresh seeds; MINUTES=10
+	target/release/rockpool-years --real --jobs 6 --minutes $(MINUTES)
 
 campaign: build ## A longer simulation, from fresh seeds; counts the faults of each kind; MINUTES=10
 	target/release/rockpool-sim --minutes $(MINUTES)

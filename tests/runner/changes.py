@@ -18,6 +18,7 @@ SIMULATIONS = {
     "rockpool-sqlstore": ["sql"],
     "rockpool-directory": ["pool"],
     "rockpool-peer-core": ["pool", "overlay", "downloads", "swarm"],
+    "rockpool-years": ["years"],
 }
 SEEDS = "6"
 BUILD_SETTINGS = ("Cargo.toml", "Cargo.lock", "rust-toolchain.toml", "rustfmt.toml", ".cargo/", "scripts/rocksdb")

@@ -9,7 +9,7 @@ from .stages import Stage
 
 QUICK = shlex.quote(str(TARGET / "debug"))
 OPTIMISED = shlex.quote(str(TARGET / "release"))
-KINDS = ["", "overlay", "downloads", "swarm"]
+KINDS = ["", "overlay", "downloads", "swarm", "years"]
 BROWSERS = "chromium chromium-headless-shell firefox-esr"
 NOT_LONG = "--grep-invert=@long|firefox .*@firefox-long"
 TOOLS = f"{BROWSERS} iproute2 ethtool nftables openssl postgresql-15 python3-psycopg flake8 mypy shellcheck"
@@ -88,6 +88,7 @@ TEST_ALL = [
             # New seeds come first: they are the likeliest to need a fix, which repeats all stages.
             ("campaign", "simulations from new seeds", "make campaign MINUTES=2", 3),
             ("storm", "fault injection on real nodes", "make storm MINUTES=2", 3),
+            ("years", "histories of a pool on real processes", "make years MINUTES=3", 5),
             ("kills", "kills during real transfers", "make kills KILLS=50", 4),
             ("sqldiff", "generated SQL from new seeds", "make sqldiff MINUTES=2", 3),
             ("demo", "the demo, on both stores", "make demo PROFILE=release; make demo PROFILE=release STORE=postgres", 3),
@@ -108,7 +109,7 @@ TEST_ALL = [
                 "scripts/test rust", 30,
             ),
             ("simulator", "more seeds of each kind of simulation", simulate(KINDS, "200", OPTIMISED), 3),
-            ("mutants", "planted bugs, which the simulator must find", "make mutants", 10),
+            ("mutants", "planted bugs, which the simulator must find", "make mutants", 20),
             ("desktop", "the desktop app", "make desktop-test", 12),
             ("install", "the README's installation; packages from a new clone", "make install-test ONLY=readme,prebuilt", 4),
         ]
@@ -154,5 +155,6 @@ USED_ONLY_BY = {
     "tests/sqldiff/": "sqldiff",
     "tests/storm/": "storm unit",
     "tests/web/": "browsers demo",
+    "tests/years/": "simulator years mutants unit",
     "tests/web/tone.ogg": "browsers unit",
 }

@@ -57,6 +57,9 @@ struct Cli {
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    if cli.kind == Some(Kind::Years) {
+        return run_years();
+    }
     if cli.live {
         rockpool_sim::live::report(cli.seed.unwrap_or(1));
         return ExitCode::SUCCESS;
@@ -99,6 +102,15 @@ fn main() -> ExitCode {
         };
     }
     run_many_seeds(&cli, settings)
+}
+
+/// Passes the arguments on to `rockpool-years`, which is apart so that this program needs no runtime and no files.
+fn run_years() -> ExitCode {
+    let program = std::env::current_exe().unwrap_or_default().with_file_name("rockpool-years");
+    let status = std::process::Command::new(&program).args(std::env::args_os().skip(1)).status();
+    let status =
+        status.inspect_err(|error| say!("cannot run {}: {error}. Build it with: make build", program.display()));
+    if status.is_ok_and(|status| status.success()) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Returns the time in milliseconds since 1970 as a first seed. It grows faster than seeds run, so campaigns never

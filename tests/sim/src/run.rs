@@ -37,6 +37,8 @@ pub enum Kind {
     Downloads,
     /// Swarms and relays: 27 devices download one offer, while some cannot link, and others cheat, stall or leave.
     Swarm,
+    /// Years of a pool, with the whole daemon and real files. The program `rockpool-years` runs it.
+    Years,
 }
 
 /// The options for running a seed.
@@ -95,6 +97,7 @@ pub fn run(seed: u64, settings: Settings) -> Outcome {
         Kind::Downloads => downloads::run(seed, settings),
         Kind::Swarm => swarm::run(seed, settings),
         Kind::Sql => sql::run(seed, settings),
+        Kind::Years => panic!("years of a pool need files, so they have a program of their own"),
         Kind::Store => {
             let mut world = World::new(Plan::new(seed, settings.mutant), settings.print);
             let failure = catch_failure(|| run_phases(&mut world));

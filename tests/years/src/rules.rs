@@ -1,0 +1,190 @@
+//! The five rules.
+//!
+//! 1. What a member has received stays, until a person retracts or deletes it or a chosen retention ends.
+//! 2. Nobody can read bytes that no person sent to them.
+//! 3. The program never destroys a user's file or a last copy on its own inference.
+//! 4. What a mark or a status claims is true.
+//! 5. When devices meet, they converge, and no job stays stuck without saying so.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Result, bail, ensure};
+
+use crate::disk::{Content, Tree};
+use crate::model::{Model, Post, Sight, post_of};
+use crate::world::{DAY_MS, Device, KEEP_DAYS, NAMES};
+
+impl Model {
+    /// Checks rule 2, which holds at every instant, and remembers what the device has received.
+    pub(crate) fn record(&mut self, device: Device, sight: &Sight) -> Result<()> {
+        let mut shown = BTreeSet::from_iter(sight.messages.iter().filter_map(post_of));
+        for &number in &shown {
+            ensure!(self.may_read(device, &self.posts[number]), "rule 2: d{device} reads message {number}");
+            self.posts[number].shown_to.insert(self.devices[device].person);
+        }
+        for offer in &sight.offers {
+            let posts = self.posts_of(offer);
+            ensure!(
+                posts.iter().any(|it| self.may_read(device, &self.posts[*it])),
+                "rule 2: d{device} is offered a {} that nobody sent it",
+                offer.name
+            );
+            // Of equal offers, it may have only one.
+            if let [only] = posts[..] {
+                shown.insert(only);
+            }
+        }
+        for (path, &content) in &sight.files {
+            let is_sent = self.offers_with(content).any(|(_, post, _)| self.may_read(device, post));
+            ensure!(is_sent || self.writers[content] == device, "rule 2: d{device} has {path:?}, which nobody sent it");
+        }
+        if !self.devices[device].is_full {
+            self.devices[device].posts.extend(shown);
+        }
+        Ok(())
+    }
+
+    /// Checks rules 1, 3 and 4 on a device that has had time to finish what it was doing.
+    pub(crate) fn check(&self, device: Device, sight: &Sight) -> Result<()> {
+        self.check_posts_stay(device, sight)?;
+        self.check_files_stay(device, &sight.files)?;
+        self.check_claims(device, sight)
+    }
+
+    /// Retention goes by the clocks of the author and of the holder.
+    fn may_have_expired(&self, device: Device, post: &Post) -> bool {
+        self.has_had_retention && post.at_ms + KEEP_DAYS * DAY_MS <= self.devices[device].latest_ms
+    }
+
+    fn check_posts_stay(&self, device: Device, sight: &Sight) -> Result<()> {
+        let messages = BTreeSet::from_iter(sight.messages.iter().filter_map(post_of));
+        for &number in &self.devices[device].posts {
+            let post = &self.posts[number];
+            let is_there = post.files.as_ref().map_or(messages.contains(&number), |files| {
+                sight.offers.iter().any(|it| files.id.as_ref().is_none_or(|id| *id == it.id))
+                    || self.later_versions(number).next().is_some()
+            });
+            let is_blocked = sight.blocked.iter().any(|name| name == NAMES[self.author(post)]);
+            ensure!(
+                is_there || post.is_ended || is_blocked || self.may_have_expired(device, post),
+                "rule 1: d{device} has lost post {number}"
+            );
+        }
+        Ok(())
+    }
+
+    fn check_files_stay(&self, device: Device, now: &Tree) -> Result<()> {
+        let anywhere = BTreeSet::from_iter(now.values());
+        let in_use =
+            BTreeSet::from_iter(now.iter().filter(|(path, _)| !path.starts_with("home/trash")).map(|(_, it)| *it));
+        for (path, content) in
+            self.devices[device].files.iter().filter(|(path, content)| now.get(*path) != Some(content))
+        {
+            let (is_mirrored, is_own) = (path.starts_with("home/mirror"), self.writers[*content] == device);
+            let is_erased =
+                self.offers_with(*content).any(|(_, it, _)| it.is_ended || self.may_have_expired(device, it));
+            if is_mirrored && is_erased {
+                continue;
+            }
+            ensure!(anywhere.contains(content), "rule 3: d{device} has destroyed {path:?}");
+            ensure!(
+                !is_own || self.offers_with(*content).next().is_some(),
+                "rule 3: d{device} has moved the user's {path:?}"
+            );
+            let has_numbered_name = path.to_string_lossy().contains('(');
+            ensure!(
+                !path.starts_with("inbox") || now.contains_key(path) || has_numbered_name,
+                "rule 3: accepting has removed {path:?} on d{device}"
+            );
+            ensure!(
+                !is_mirrored || self.may_evict(device, *content, &in_use),
+                "rule 3: the mirror d{device} has dropped {path:?} for nothing"
+            );
+        }
+        Ok(())
+    }
+
+    /// A mirror may drop a file for a later version that it has whole or, if it is small, for any other offer.
+    fn may_evict(&self, device: Device, content: Content, in_use: &BTreeSet<Content>) -> bool {
+        let holder = &self.devices[device];
+        let was_whole = |tree: &Tree| tree.values().all(|it| holder.files.values().any(|held| held == it));
+        in_use.contains(&content)
+            || holder.may_trash_mirror
+            || self.offers_with(content).any(|(number, _, files)| {
+                !was_whole(&files.tree)
+                    || self
+                        .later_versions(number)
+                        .any(|(_, post, new)| post.is_ended || new.tree.values().all(|it| in_use.contains(it)))
+            })
+    }
+
+    fn check_claims(&self, device: Device, sight: &Sight) -> Result<()> {
+        for (message, number) in sight.messages.iter().filter_map(|it| Some((it, post_of(it)?))) {
+            let post = &self.posts[number];
+            let (author, is_marked) = (self.author(post), message.from.author.contains('['));
+            ensure!(
+                message.from.device_id == self.devices[post.device].id,
+                "rule 4: d{device} shows message {number} from another device"
+            );
+            ensure!(
+                !is_marked || self.people[author].was_ever_out || self.devices[post.device].is_revoked,
+                "rule 4: d{device} doubts message {number}"
+            );
+            for reaction in &message.marks.reactions {
+                ensure!(
+                    reaction.sign == number.to_string(),
+                    "rule 4: d{device} shows a reaction to {} at message {number}",
+                    reaction.sign
+                );
+            }
+            for name in message.marks.delivery.iter().flat_map(|it| &it.delivered_to) {
+                let mut theirs = self.devices.iter().enumerate().filter(|(_, it)| NAMES[it.person] == name);
+                let may_have_it = theirs.any(|(other, it)| {
+                    post.shown_to.contains(&it.person) || it.has_unseen_posts || self.may_have_expired(other, post)
+                });
+                ensure!(may_have_it || post.is_ended, "rule 4: d{device} claims that {name} has message {number}");
+            }
+        }
+        let mirrored = sight.files.keys().filter(|path| path.starts_with("home/mirror"));
+        let held = BTreeSet::from_iter(mirrored.map(|path| path.iter().nth(3))).len() as u64;
+        ensure!(
+            sight.mirror.offers <= held,
+            "rule 4: the mirror d{device} claims {} offers and has {held}",
+            sight.mirror.offers
+        );
+        Ok(())
+    }
+
+    /// Checks rule 5 for devices that are all online, with right clocks and nobody blocked.
+    pub(crate) fn check_agreement(&self, sights: &BTreeMap<Device, Sight>) -> Result<()> {
+        // Only its author can merge a forked chain. If that is gone, devices keep their branches and warn.
+        let may_be_forked = |device: &Device| self.devices[*device].was_rolled_back && !sights.contains_key(device);
+        let may_misdate = self.devices.iter().any(|it| it.has_had_slow_clock);
+        for (number, post) in self.posts.iter().enumerate().filter(|(_, post)| post.to.is_none()) {
+            if post.touched_by.iter().any(may_be_forked) || sights.keys().any(|it| self.may_have_expired(*it, post)) {
+                continue;
+            }
+            let mut views = BTreeMap::<String, Vec<Device>>::new();
+            for (device, sight) in sights {
+                let copies = Vec::from_iter(sight.messages.iter().filter(|it| post_of(it) == Some(number)));
+                ensure!(copies.len() <= 1, "rule 5: d{device} shows message {number} twice");
+                let view = match (&post.files, copies.first()) {
+                    (None, Some(it)) if post.is_forged && !may_misdate && !it.from.author.contains('[') => {
+                        bail!("rule 4: d{device} does not mark message {number}, which a revoked device wrote")
+                    }
+                    (None, Some(it)) => format!("{} by {} {:?}", it.text, it.from.author, it.marks.reactions),
+                    // A whisper of the same files stands in for the offer.
+                    (Some(files), _)
+                        if self.offers().all(|(_, it, other)| it.to.is_none() || other.tree != files.tree) =>
+                    {
+                        sight.offers.iter().any(|it| Some(&it.id) == files.id.as_ref()).to_string()
+                    }
+                    _ => "nothing".into(),
+                };
+                views.entry(view).or_default().push(*device);
+            }
+            ensure!(views.len() <= 1, "rule 5: the devices disagree on post {number}: {views:?}");
+        }
+        Ok(())
+    }
+}
