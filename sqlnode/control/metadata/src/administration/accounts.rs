@@ -72,6 +72,9 @@ fn apply(tx: &mut Tx<'_>, account: AccountId, change: &Change) -> Result<(), DbE
             return Err(common::deleted_error(subject));
         }
     }
+    if matches!(change, Change::Suspend(_) | Change::Resume(_)) {
+        accounts::touch_pools(tx, account)?;
+    }
     match change {
         Change::Resume(_) => {
             return restrictions::lift(tx, subject).and_then(|()| reports::recount_filed_by(tx, account));

@@ -121,7 +121,18 @@ macro_rules! people {
 /// Loads a pool's members with all their devices.
 pub fn members(tx: &mut Tx<'_>, pool: PoolId) -> Result<BTreeMap<AccountId, Member>, DbError> {
     let retention = read_retention(tx, pool)?;
-    read_pool(tx, pool, retention, people!("meta.members", "m.role, m.joined_at, m.since_change, NULL, m.reads_from"))
+    let mut members = read_pool(
+        tx,
+        pool,
+        retention,
+        people!("meta.members", "m.role, m.joined_at, m.since_change, NULL, m.reads_from"),
+    )?;
+    // Other devices must shut a suspended account out too, or it could reach them without the cluster.
+    for account in super::restrictions::restricted_members(tx, pool)? {
+        let devices = members.get_mut(&account).into_iter().flat_map(|member| &mut member.devices);
+        devices.for_each(|device| device.suspended_until_us = Some(i64::MAX));
+    }
+    Ok(members)
 }
 
 /// Loads a pool's former members with the devices that they had.

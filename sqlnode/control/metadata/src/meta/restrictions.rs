@@ -3,6 +3,8 @@
 //! The rows have no foreign keys. A pool's id is chosen by its creator, so a restriction must outlive the pool, or the
 //! pool could be created again without it.
 
+use std::collections::BTreeSet;
+
 use rockpool_proto::limits::{DEVICES_PER_ACCOUNT_MAX, POOL_MEMBERS_MAX, POOLS_PER_ACCOUNT_MAX, SAVED_BYTES_MAX};
 use rockpool_proto::{AccountId, PoolId};
 use rockpool_trust::{Action, Commit};
@@ -102,6 +104,13 @@ pub(crate) fn restriction(tx: &mut Tx<'_>, subject: Subject) -> Result<Option<Re
     let sql = "SELECT deleted, reason, since FROM meta.restrictions WHERE kind = $1 AND subject = $2";
     let Some(row) = tx.query_opt(sql, &subject.params_with([]))? else { return Ok(None) };
     Ok(Some(Restriction { deleted: row.bool(0)?, reason: row.text(1)?.to_owned(), since_us: row.time_us(2)? }))
+}
+
+/// Returns the members of a pool whose accounts are suspended, or are being deleted.
+pub(crate) fn restricted_members(tx: &mut Tx<'_>, pool: PoolId) -> Result<BTreeSet<AccountId>, DbError> {
+    let sql = "SELECT m.account_id FROM meta.members m \
+               JOIN meta.restrictions r ON r.kind = 'account' AND r.subject = m.account_id WHERE m.pool_id = $1";
+    tx.query(sql, &[uuid(pool.as_bytes())])?.iter().map(|row| row.uuid(0).map(AccountId)).collect()
 }
 
 /// Suspends a subject or marks it as deleted, replacing any earlier suspension.
