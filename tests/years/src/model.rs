@@ -38,7 +38,7 @@ pub(crate) struct Post {
     /// The recipient of a whisper.
     pub(crate) to: Option<Person>,
     pub(crate) files: Option<Files>,
-    /// The time by the earlier of the true clock and the author's.
+    /// The earliest date that it may have; 0 if its author had no way to know the day.
     pub(crate) at_ms: u64,
     /// Whether a person has asked to retract or withdraw it.
     pub(crate) is_ended: bool,
@@ -71,7 +71,7 @@ pub(crate) struct Holder {
     /// Whether it may show what it has failed to store.
     pub(crate) is_full: bool,
     pub(crate) clock_ahead_ms: i64,
-    /// The latest time that its clock has shown.
+    /// The latest time that it may have believed.
     pub(crate) latest_ms: u64,
     pub(crate) has_had_slow_clock: bool,
     /// Whether it may have held posts while nobody looked, or without showing them.

@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
 use rockpool_device::api::{ApiError, Reply, ReplyBody, ReplyLine};
+use rockpool_e2e::process::binary;
 use rockpool_e2e::{Node, OpenPool};
 use rockpool_peer::home::HomeFolder;
 use serde_json::Value;
@@ -65,7 +67,13 @@ impl Processes {
     }
 
     fn operate(&self, words: &[&str]) -> Result<bool> {
-        Ok(self.node.run(words)?.status.success())
+        Ok(Command::new(binary("rockpool-node")?)
+            .args(words)
+            .arg("--data")
+            .arg(self.root.join("node"))
+            .output()?
+            .status
+            .success())
     }
 
     fn use_backup(&self, device: Device, command: &str) -> Result<()> {

@@ -51,7 +51,6 @@ impl Model {
         self.check_claims(device, sight)
     }
 
-    /// Retention goes by the clocks of the author and of the holder.
     fn may_have_expired(&self, device: Device, post: &Post) -> bool {
         self.has_had_retention && post.at_ms + KEEP_DAYS * DAY_MS <= self.devices[device].latest_ms
     }

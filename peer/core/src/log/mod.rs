@@ -67,7 +67,7 @@ pub use self::moderation::Ignore;
 use self::moderation::Moderation;
 pub(crate) use self::reused_ids::IdUse;
 use self::rules::RetentionSweep;
-pub(crate) use self::rules::{LogQuota, RetentionScope};
+pub(crate) use self::rules::{ClockDoubt, LogQuota, RetentionScope};
 use self::stroke_index::StrokeIndex;
 use crate::common::record::{Record, View};
 use crate::entry::clock::HybridClock;
@@ -144,6 +144,7 @@ pub struct MessageLog {
     retracted_by_vote: BTreeSet<EntryId>,
     sweeps: BTreeMap<RetentionScope, RetentionSweep>,
     clock: HybridClock,
+    pub(crate) clock_doubt: ClockDoubt,
     /// Our own entries up to this counter are durable.
     own_durable: u64,
     pub(crate) quota: LogQuota,
@@ -193,6 +194,7 @@ impl MessageLog {
             reads_from_ms: 0,
             sweeps: BTreeMap::new(),
             clock: HybridClock::default(),
+            clock_doubt: ClockDoubt::default(),
             own_durable: 0,
             quota: LogQuota::default(),
             keep_from: 0,
@@ -270,6 +272,7 @@ impl MessageLog {
         wall_ms: u64,
         body: Body,
     ) -> Arc<StoredEntry> {
+        let wall_ms = self.clock_doubt.true_ms.filter(|_| self.has_retention()).unwrap_or(wall_ms);
         let chain = self.chains.entry(self.me).or_default();
         let counter = chain.last_counter() + 1;
         // Use a zero hash if our previous entry's hash is unknown, which happens only if no device returned the end of

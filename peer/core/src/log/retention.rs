@@ -58,7 +58,7 @@ impl MessageLog {
     pub(super) fn is_expired(&self, entry: &StoredEntry, wall_ms: u64) -> bool {
         let covers = |RetentionSweep { rule, .. }: &RetentionSweep| {
             let said_ms = entry.sort_time(wall_ms).0.ms;
-            rule.since_ms <= said_ms && said_ms.saturating_add(rule.keep_ms) <= wall_ms
+            rule.since_ms <= said_ms && said_ms.saturating_add(rule.keep_ms) <= self.expiry_time_ms(wall_ms)
         };
         can_expire(entry) && self.sweeps.values().any(covers)
     }
@@ -71,13 +71,18 @@ impl MessageLog {
             .min()
     }
 
+    fn expiry_time_ms(&self, wall_ms: u64) -> u64 {
+        wall_ms.min(self.clock_doubt.expiry_limit_ms.unwrap_or(u64::MAX))
+    }
+
     fn run_retention_sweep(&mut self, scope: RetentionScope, wall_ms: u64) -> Option<u64> {
+        let now_ms = self.expiry_time_ms(wall_ms);
         for _ in 0..ENTRIES_PER_CALL {
             let sweep = self.sweeps.get_mut(&scope)?;
             let next = *self.order.range((Bound::Excluded(sweep.done), Bound::Unbounded)).next()?;
             let due_ms = next.time.ms.saturating_add(sweep.rule.keep_ms);
-            if due_ms > wall_ms || self.disk.has_write_backlog() {
-                return Some(due_ms);
+            if due_ms > now_ms || self.disk.has_write_backlog() {
+                return Some(due_ms.saturating_add(wall_ms - now_ms));
             }
             sweep.done = next;
             let expires = match self.kind(next.id) {

@@ -25,6 +25,15 @@ pub(crate) enum RetentionScope {
     Device,
 }
 
+/// What a second source of time says against this device's clock.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClockDoubt {
+    /// Nothing that is due after this time expires.
+    pub(crate) expiry_limit_ms: Option<u64>,
+    /// The time to date our entries with while a retention rule applies, or others might delete them at once.
+    pub(crate) true_ms: Option<u64>,
+}
+
 /// A retention rule, and its progress through the log.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RetentionSweep {

@@ -24,6 +24,7 @@
 //! cluster may be unreachable: only links that are not yet established wait for it.
 
 mod broadcasting;
+mod clock_check;
 mod config;
 mod connections;
 mod conversation;
@@ -103,6 +104,7 @@ pub struct Peer {
     delivery: DeliveryMarks,
     typing: Typing,
     witness: Witness,
+    clock_check: clock_check::ClockCheck,
     transfers: Transfers,
     broadcasting: Broadcasting,
     whiteboard: Whiteboard,
@@ -138,6 +140,7 @@ impl Peer {
             delivery: DeliveryMarks::open(&local, &log),
             typing: Typing::new(),
             witness: Witness::default(),
+            clock_check: clock_check::ClockCheck::new(now.time),
             transfers: Transfers::default(),
             broadcasting: Broadcasting::new(&local),
             whiteboard: Whiteboard::default(),
@@ -165,10 +168,22 @@ impl Peer {
         self.update_timers();
     }
 
+    /// Lets this device's clock alone decide what has expired. For a peer whose outputs are not stored.
+    #[doc(hidden)]
+    pub fn believe_clock(&mut self) {
+        self.clock_check.believe();
+    }
+
+    fn check_clock(&mut self) {
+        let ledger_ms = self.membership.authority().ledger().map(|ledger| ledger.at_ms());
+        self.log.clock_doubt = self.clock_check.doubt(self.now, ledger_ms, self.membership.is_attached());
+    }
+
     /// Processes one input.
     pub fn handle_input(&mut self, now: Now, input: Input) {
         self.now = now;
         self.log.set_time(now.wall_ms);
+        self.check_clock();
         let (negotiation, downloads) = (&mut self.connections.negotiation, &mut self.transfers.downloads);
         match input {
             Input::Command(id, command) => self.handle_command(id, command),

@@ -25,7 +25,9 @@ impl Machine {
 
     /// Creates a machine for [`Peer::reading_as`].
     pub(super) fn reading_as(id: DeviceId, config: Config, restored: RestoredState) -> Machine {
-        Machine::start(id, config, restored, Arc::new(system_time_ms))
+        let mut machine = Machine::start(id, config, restored, Arc::new(system_time_ms));
+        machine.peer.believe_clock();
+        machine
     }
 
     fn start(id: DeviceId, config: Config, restored: RestoredState, wall: WallClock) -> Machine {

@@ -117,6 +117,9 @@ impl Play<'_> {
     fn change(&mut self, change: Change) -> Result<bool> {
         let is_made = self.world.change(change)?;
         self.note(&format!("  {change:?}: {is_made}"));
+        let is_anybody_out =
+            self.model.people.iter().any(|it| it.has_left || it.is_being_removed || it.is_deleted || it.is_suspended);
+        anyhow::ensure!(is_made || self.is_outage || is_anybody_out, "{change:?} is refused for no reason");
         self.world.wait(MOMENT).map(|()| is_made)
     }
 

@@ -15,12 +15,15 @@ use serde_json::{Value, json};
 use crate::disk::{self, Tree};
 use crate::history::{Act, History, Step};
 use crate::model::{Model, Post, Sight};
-use crate::world::{Device, Fault, NAMES, Person, World, folder_of};
+use crate::world::{DAY_MS, Device, Fault, NAMES, Person, World, folder_of};
 
 /// Time for linked devices to exchange what is new.
 const MOMENT: Duration = Duration::from_millis(700);
 /// Longer than the periodic checks of files, and than a search of the LAN.
 const WHILE: Duration = Duration::from_secs(12);
+
+/// How much earlier a wrong clock may let a message expire.
+const SKEW_MS_MAX: i64 = DAY_MS.cast_signed();
 
 /// What a run has done.
 #[derive(Default)]
@@ -131,8 +134,9 @@ impl Play<'_> {
     /// Records what a device shows. Returns whether it is open.
     fn look(&mut self, device: Device) -> Result<bool> {
         let holder = &mut self.model.devices[device];
-        holder.latest_ms =
-            holder.latest_ms.max(self.world.now_ms().saturating_add_signed(holder.clock_ahead_ms.max(0)));
+        holder.latest_ms = holder
+            .latest_ms
+            .max(self.world.now_ms().saturating_add_signed(holder.clock_ahead_ms.clamp(0, SKEW_MS_MAX)));
         if self.world.is_open(device)
             && let Some(Reply::History(messages)) = self.query(device, json!({ "kind": "history", "limit": 1000 }))?
             && let Some(Reply::Offers(offers)) = self.query(device, json!({ "kind": "offers" }))?
@@ -195,7 +199,10 @@ impl Play<'_> {
         self.model.posts.push(Post {
             device,
             to,
-            at_ms: self.world.now_ms().saturating_add_signed(holder.clock_ahead_ms.min(0)),
+            at_ms: match is_informed || holder.clock_ahead_ms.abs() <= SKEW_MS_MAX {
+                true => self.world.now_ms().saturating_add_signed(holder.clock_ahead_ms.clamp(-SKEW_MS_MAX, 0)),
+                false => 0,
+            },
             hidden_from: (0..self.model.devices.len()).filter(|it| is_informed && self.model.is_out(*it)).collect(),
             is_forged: holder.is_revoked,
             touched_by: BTreeSet::from([device]),

@@ -45,6 +45,7 @@ impl Peer {
     /// steps.
     pub(in crate::peer) fn advance(&mut self) {
         let (now, online) = (self.now, self.membership.is_online());
+        self.check_clock();
         // A removal takes effect first, so that nothing more is sent to the removed member.
         if self.membership.take_new_removal() {
             self.handle_member_change();
