@@ -33,7 +33,7 @@ async function guestTab(world: World, owner: Native) {
 
 /** Saves each file of a finished download in a tab, and returns the saved copies by their paths in the offer. */
 async function savedFiles(page: Page, name: string) {
-  await button(page, `Save ${name}`).click();
+  await button(page, `Save ${name}`).first().click();
   const dialog = page.getByRole("dialog");
   await dialog.waitFor();
   const saved: Record<string, string> = {};
@@ -90,6 +90,7 @@ test("picked files arrive, the sender sees it, and a new version updates them", 
   await page.getByLabel("Update my earlier download").check();
   await button(page, "Download").click();
   await expect.poll(picture).toBe("edited");
+  await expect(page.getByText(/went to the trash/)).toBeVisible();
 });
 
 test("limits and accepted devices are set on the page", async ({ world }) => {
@@ -167,11 +168,10 @@ test("a tab accepts offers, follows a new version, and fetches only what changed
   await ann.run("send", writeFolder(work, { notes: "third" }));
   await expect(button(page, "Download work")).toHaveCount(1);
   await expect(card(page, "Shared files", "work")).toHaveCount(1);
-  await button(page, "Contents of work").click();
-  await page.getByLabel("Update my earlier download").check();
-  await button(page, "Download").click();
+  await expect(card(page, "Shared files", "work")).not.toContainText("In your downloads");
+  await button(page, "Download work").click();
   await expect(card(page, "Shared files", "work")).toContainText("In your downloads");
-  await expect(download).toHaveText([/Finished/]);
+  await expect(download).toHaveText([/Finished/, /Finished/]);
   const saved = await savedFiles(page, "work");
   expect([readFileSync(saved["work/notes"], "utf8"), await digest(saved["work/big"])]).toEqual([
     "third",

@@ -80,7 +80,7 @@ export function Contents(props: {
             })}
           </p>
         </Show>
-        <Show when={transfers.hasEarlierDownload(props.of)}>
+        <Show when={!home().tab && transfers.hasEarlierDownload(props.of)}>
           <label>
             <input type="checkbox" onChange={(event) => (selection.replace = event.target.checked)} />{" "}
             {t("Update my earlier download")}

@@ -2,6 +2,7 @@
 
 import { createContext, createMemo, createSignal, onCleanup, useContext } from "solid-js";
 import { createStore, reconcile } from "solid-js/store";
+import { tellingWarnings } from "../account/warnings";
 import type { Allowed, ListedDownload, OfferView, UploadView } from "../api";
 import { useApp, usePool } from "../context";
 import { t } from "../i18n";
@@ -116,7 +117,7 @@ export function createTransfers() {
       await refresh();
       if (isPreview(fetched[offer])) await attempt(device.ask("delete_download", { offer }));
       const request = selection
-        ? device.ask("get_selected", { offer, to, allow, ...selection })
+        ? device.ask("get_selected", { offer, to, allow, ...selection }, tellingWarnings(notify))
         : device.ask("get", { offer, to, allow });
       const got = request.then(
         () => notify(t("{name} has arrived.", { name })),

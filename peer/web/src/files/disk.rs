@@ -96,9 +96,9 @@ impl Files {
             FileJob::Complete => {
                 self.packs.remove(&root).expect("the manager allocates before it completes").sync()?;
                 let pack = self.browser.file(&name).await?;
-                // A finished download stays if only some of its files were updated, since it alone has the others.
+                // A tab has no trash, so a finished download stays until the user deletes it.
                 for old in self.downloads.earlier_downloads(open, &manifest, &record) {
-                    if old.is_replaced && (record.options.only.is_empty() || old.record.is_unfinished()) {
+                    if old.is_replaced && old.record.is_unfinished() {
                         self.downloads.retire(open, old.root);
                     }
                 }
