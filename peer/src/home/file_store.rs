@@ -59,6 +59,10 @@ impl FileStore for FolderFileStore {
     }
 
     fn remove(&self, name: &str) -> Result<(), ApiError> {
+        // The page's unsent input belongs to the login.
+        if name == "session.json" {
+            let _ = remove_tree(&self.root.join("web.unsent"));
+        }
         let path = self.root.join(name);
         match fs::remove_file(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error(&path, "remove", error)),
