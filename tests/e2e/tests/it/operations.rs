@@ -136,6 +136,7 @@ fn root_is_recovered_from_every_lockout_and_all_nodes_learn_its_password() -> Re
         "NOLOGIN",
         "NOSUPERUSER CONNECTION LIMIT 0",
         "PASSWORD NULL",
+        "VALID UNTIL '2000-01-01'",
         &format!("PASSWORD 'SCRAM-SHA-256$4096:c2FsdA==${key}:{key}'"),
         "SET default_transaction_read_only = on",
     ] {
