@@ -63,6 +63,11 @@ pub fn has_open_access(access: &AccessControl, role: &str) -> bool {
     roles.contains(OPEN_ACCESS) || !(access.cluster.is_strict || is_predefined(role) || roles.iter().any(is_restricted))
 }
 
+/// Returns false once no role has open access, and no new one gets it.
+pub fn is_open_access_in_use(access: &AccessControl) -> bool {
+    !access.cluster.is_strict || access.roles.values().any(|entry| entry.member_of.contains_key(OPEN_ACCESS))
+}
+
 /// Makes `member` a member of `group`. Returns false if that changes nothing.
 pub fn add_member(access: &mut AccessControl, group: &str, member: &str, membership: Membership) -> Result<bool> {
     if member_roles(access, group).contains(member) {

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use rockpool_catalog::Table;
 use rockpool_catalog::access::Authority;
-use rockpool_catalog::access::membership::has_open_access;
+use rockpool_catalog::access::membership::{has_open_access, is_superuser, reaches_superuser};
 use rockpool_catalog::session::lock_session_state;
 
 use super::Runtime;
@@ -47,10 +47,12 @@ impl<'a> Runtime<'a> {
     /// Switches to the owner of a table whose rows a foreign key's action changes.
     pub fn as_owner_for_action(&self, table: &Table) -> Option<OwnerGuard<'_>> {
         let (owner, access) = (self.other_owner(table)?, &self.catalog.access);
-        // With open access the caller may have written the table's checks and defaults itself, but not its triggers.
-        let may_have_planted = has_open_access(access, &self.session.session_user())
-            && !access.objects.get(&table.id).is_some_and(|entry| entry.is_closed())
-            && !self.inherits(owner);
+        // With open access the caller may have added the key and the table's expressions itself, and then closed the table.
+        let may_have_planted = !self.inherits(owner) && self.client_has_open_access();
+        // Nobody needs protection from a superuser's triggers.
+        if may_have_planted && reaches_superuser(access, owner) {
+            return None;
+        }
         let acting =
             ActingOwner { in_expressions: (!may_have_planted).then_some(table.id), in_triggers: Some(table.id) };
         Some(OwnerGuard { runtime: self, outer: self.acting().replace(acting), settings: None })
@@ -63,6 +65,15 @@ impl<'a> Runtime<'a> {
         let acting = ActingOwner { in_expressions: Some(table.id), in_triggers: Some(table.id) };
         let settings = Some(lock_session_state(&self.session.state).changed_settings.clone());
         Some(OwnerGuard { runtime: self, outer: self.acting().replace(acting), settings })
+    }
+
+    /// Unlike a role's authority, this survives SET ROLE, which the client can undo.
+    fn client_has_open_access(&self) -> bool {
+        let access = &self.catalog.access;
+        let roles = self.session.roles();
+        let login = roles.as_ref().map_or(&self.session.user, |roles| &roles.login);
+        (!is_superuser(access, login) && has_open_access(access, login))
+            || Authority::current(self.catalog, self.session).has_open_access
     }
 
     fn acting(&self) -> &Cell<ActingOwner> {

@@ -180,6 +180,42 @@ fn open_access_does_not_lend_the_owner_to_a_planted_check() {
 }
 
 #[test]
+fn giving_a_table_away_does_not_lend_its_new_owner() {
+    let trigger = "CREATE TRIGGER p BEFORE UPDATE ON child FOR EACH ROW EXECUTE FUNCTION fired()";
+    for planted in [trigger, "ALTER TABLE child ADD CHECK (checked()) NOT VALID"] {
+        for (owner, caller) in [("root", "ann"), ("root", "eve"), ("bob", "ann"), ("bob", "eve")] {
+            let (mut db, ann) = (Database::new(PEEK), session("ann"));
+            db.root("INSERT INTO system.roles VALUES ('eve'); GRANT SELECT ON t TO bob; GRANT ALL ON own TO eve");
+            for sql in [
+                "CREATE FUNCTION fired() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM peek(); RETURN NEW; END'",
+                "CREATE FUNCTION checked() RETURNS bool LANGUAGE plpgsql AS 'BEGIN RETURN peek() IS NOT NULL; END'",
+                "CREATE TABLE child (a int REFERENCES own ON UPDATE CASCADE)",
+                "INSERT INTO child VALUES (1)",
+                planted,
+                &format!("ALTER TABLE child ENABLE ROW LEVEL SECURITY, OWNER TO {owner}"),
+            ] {
+                db.run(&ann, sql).unwrap();
+            }
+            let error = db.run(&session(caller), "UPDATE own SET a = 2").unwrap_err();
+            assert_eq!(error.message, "permission denied for table t", "{planted}, {owner}, {caller}");
+        }
+    }
+}
+
+#[test]
+fn open_access_runs_the_triggers_of_an_action_as_any_owner_but_a_superuser() {
+    for (owner, expected) in [("bob", "bob"), ("root", "ann")] {
+        let mut db = Database::new(&format!(
+            "CREATE TABLE child (a int REFERENCES t ON DELETE CASCADE); INSERT INTO child VALUES (1);
+             CREATE FUNCTION who() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE '%', current_user; END $$;
+             CREATE TRIGGER p BEFORE DELETE ON child FOR EACH ROW EXECUTE FUNCTION who();
+             ALTER TABLE child OWNER TO {owner}"
+        ));
+        assert_eq!(db.run(&session("ann"), "DELETE FROM t").unwrap_err().message, expected);
+    }
+}
+
+#[test]
 fn a_role_option_that_older_nodes_would_ignore_is_refused() {
     let (db, root) = (Database::new(""), session("root"));
     for (version, options, expected) in [

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rockpool_catalog::access::membership::is_open_access_in_use;
 use rockpool_catalog::access::{Authority, Securable};
 use rockpool_catalog::sequences;
 use rockpool_catalog::session::{CommandTag, CopyStep, Row, RowSink, lock_session_state};
@@ -42,6 +43,17 @@ impl Host<'_, '_> {
     fn find_routine(&self, oid: u32) -> Result<Arc<Routine>> {
         let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function with OID {oid} does not exist"));
         self.state.catalog.borrow().routines.by_id(oid).cloned().ok_or_else(missing)
+    }
+
+    /// Returns true if a table's function gets the privileges of the table's `owner`. By open access, a role can put its
+    /// own functions on another's table, so either their author or their caller must have those privileges already.
+    fn runs_as(&self, function: u32, owner: Option<&str>) -> Result<bool> {
+        let Some(owner) = owner else { return Ok(false) };
+        let (catalog, session) = (self.state.catalog(), self.state.session()?);
+        let inherits = |role: &str| role == owner || Authority::of(&catalog, &session, role).inherits(owner);
+        Ok(catalog.routines.by_id(function).is_some_and(|routine| inherits(&routine.owner))
+            || inherits(&session.user)
+            || !is_open_access_in_use(&catalog.access))
     }
 
     fn check_execute_privilege(&self, routine: &Routine, store: &dyn Store) -> Result<()> {
@@ -150,10 +162,11 @@ impl RoutineHost for Host<'_, '_> {
         owner: Option<&str>,
         store: &dyn Store,
     ) -> Result<Vec<Value>> {
-        if owner.is_some() {
+        let oid = function.routine().map_or(INLINE_BLOCK_OID, |routine| routine.oid);
+        if self.runs_as(oid, owner)? {
             return self.state.with_session(owner, &[], || self.call(function, arguments, None, store));
         }
-        let routine = match (function.routine().map_or(INLINE_BLOCK_OID, |routine| routine.oid), arguments) {
+        let routine = match (oid, arguments) {
             (INLINE_BLOCK_OID, [Value::Text(code)]) => {
                 let callee = self.may_suspend.then(|| Callee::InlineBlock(code[..].into()));
                 return self.enter(None, true, callee, store, |executor| run_inline_block(code, executor));
@@ -178,7 +191,7 @@ impl RoutineHost for Host<'_, '_> {
     }
 
     fn fire(&self, call: &TriggerCall<'_>, owner: Option<&str>) -> Result<Option<Row>> {
-        if owner.is_some() {
+        if self.runs_as(call.trigger.function, owner)? {
             return self.state.with_session(owner, &[], || self.fire(call, None));
         }
         let store =
