@@ -9,7 +9,7 @@ use rockpool_proto::NodeId;
 use rockpool_sqlnode::pg::PgOptions;
 use tokio_postgres::{Client, SimpleQueryMessage};
 
-use super::support::{Server, options, sqlstate_of};
+use super::support::{Server, message, options, sqlstate_of};
 use crate::store::Store;
 
 async fn start_nodes() -> (Arc<Store>, Vec<Server>) {
@@ -120,4 +120,46 @@ async fn prepared_transactions_are_limited_in_number_and_name() {
         assert_eq!(answer(&client, &format!("BEGIN; PREPARE TRANSACTION '{number}'")).await, "");
     }
     assert_eq!(answer(&client, "BEGIN; PREPARE TRANSACTION 'more'").await, "53200");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prepared_call_continues_after_it_changes_the_search_path() {
+    let server = Server::start().await;
+    let client = server.connect().await;
+    let sql = "CREATE PROCEDURE p(INOUT n int) LANGUAGE plpgsql AS 'BEGIN SET search_path = x; COMMIT; n = 2; END'";
+    client.batch_execute(sql).await.unwrap();
+    let call = client.prepare("CALL p(1)").await.unwrap();
+    assert_eq!(client.query_one(&call, &[]).await.unwrap().get::<_, i32>(0), 2);
+    assert_eq!(sqlstate_of(client.query_one(&call, &[]).await), "42883");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_conflict_finds_an_index_over_large_operands() {
+    let (server, sum) = (Server::start().await, ["n"; 80].join(" + "));
+    let key = format!("(nullif({sum}, 0)) WHERE {sum} BETWEEN 0 AND 80");
+    let sql = format!(
+        "CREATE TABLE t (n int); CREATE UNIQUE INDEX ON t {key};
+         INSERT INTO t VALUES (1), (1) ON CONFLICT {key} DO NOTHING RETURNING n"
+    );
+    assert_eq!(answer(&server.connect().await, &sql).await, "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deferred_triggers_time_out_at_the_end_of_a_pipeline() {
+    let server = Server::start().await;
+    let client = server.connect().await;
+    let sql =
+        "CREATE TABLE t (n int); CREATE FUNCTION spin() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN LOOP END LOOP; END';
+               CREATE CONSTRAINT TRIGGER c AFTER INSERT ON t INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION spin()";
+    client.batch_execute(sql).await.unwrap();
+    let (mut raw, mut pipeline) = (server.raw_login().await, Vec::new());
+    for sql in ["INSERT INTO t VALUES (1)", "SET statement_timeout = 200"] {
+        let parse = message(b'P', format!("\0{sql}\0\0\0").as_bytes());
+        pipeline.extend([parse, message(b'B', &[0; 8]), message(b'E', &[0; 5]), message(b'H', &[])]);
+    }
+    pipeline.push(message(b'S', &[]));
+    raw.send(&pipeline).await;
+    let replies = raw.read_until_ready().await;
+    assert!(replies.contains("57014"), "{replies}");
+    assert_eq!(answer(&client, "SELECT count(*) FROM t").await, "0");
 }

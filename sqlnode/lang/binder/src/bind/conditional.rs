@@ -33,6 +33,14 @@ impl Binder<'_> {
         Some(std::mem::replace(operand, placeholder))
     }
 
+    /// Calls `bind` without sharing operands, so that its result can be compared with a stored expression.
+    pub(super) fn in_stored_form<T>(&mut self, bind: impl FnOnce(&mut Self) -> T) -> T {
+        let outer = std::mem::replace(&mut self.is_in_statement, false);
+        let bound = bind(self);
+        self.is_in_statement = outer;
+        bound
+    }
+
     /// Binds an operand again, unless it is already shared.
     fn rebind(&mut self, operand: &ast::Expr, shared: Option<&Expr>) -> Result<Expr> {
         shared.map_or_else(|| self.bind_expr(operand), |shared| Ok(Expr::Element(0, shared.ty())))

@@ -340,10 +340,12 @@ impl Binder<'_> {
                     .first()
                     .and_then(|first| self.source.extracted_clauses().on_conflict_condition(first).cloned())
                 {
-                    Some(condition) => self.bind_arbiter_predicate(&condition, table)?,
+                    Some(condition) => {
+                        self.in_stored_form(|binder| binder.bind_arbiter_predicate(&condition, table))?
+                    }
                     None => vec![],
                 };
-                let wanted = self.bind_arbiter_keys(names, target)?;
+                let wanted = self.in_stored_form(|binder| binder.bind_arbiter_keys(names, target))?;
                 let mut found = Vec::new();
                 for (at, index) in table.indexes.iter().enumerate() {
                     if !index.is_immediately_unique() || !super::arbiter::has_keys(table, index, &wanted)? {

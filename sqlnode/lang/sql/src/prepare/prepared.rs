@@ -16,6 +16,7 @@ use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type};
 
 use super::cache::DatabaseCaches;
 use super::context::PlanContext;
+use super::nested::RoutineInput;
 use crate::authorize::authorize;
 use crate::ddl;
 
@@ -177,6 +178,10 @@ impl Prepared {
     /// Returns true if [`execute`](super::execute) can use this plan: the catalog is unchanged, and so are the
     /// session's roles, search path, temporary schema and the settings that planning reads.
     pub fn is_current(&self, store: &dyn Store, session: &SessionInfo) -> Result<bool> {
+        // After a procedure's COMMIT the plan only describes its result, and its name may no longer resolve.
+        if self.routines.tag.is_some() && RoutineInput::resumes_call(session) {
+            return Ok(!self.is_stale(store)?);
+        }
         Ok(self.context.is_current(read_version(store)?, session))
     }
 

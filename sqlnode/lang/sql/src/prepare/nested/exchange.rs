@@ -68,6 +68,10 @@ impl RoutineInput {
         state.input = if self.resumed.is_none() && self.cursors.is_empty() { None } else { Some(Arc::new(self)) };
     }
 
+    pub(in crate::prepare) fn resumes_call(session: &SessionInfo) -> bool {
+        Self::of(session).0.is_some_and(|input| input.resumed.is_some())
+    }
+
     pub(super) fn of(session: &SessionInfo) -> (Option<Arc<Self>>, bool) {
         let state = &lock_session_state(&session.state).routines;
         (state.input.clone().and_then(|input| input.downcast().ok()), state.may_suspend)
