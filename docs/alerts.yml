@@ -145,7 +145,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} doubts its clock, and deletes nothing by age."
+          summary: "{{ $labels.instance }} doubts its clock, and deletes nothing by it."
           description: "rockpool-node doctor says why."
 
       - alert: RockpoolPreparedTransactionWaits

@@ -16,7 +16,7 @@ Root becomes a superuser that may log in, without an expiry, limits or settings,
 node must be running, with a majority. The new password is in pgpass, and reaches the other nodes by itself.";
 
 const CLOCK_AFTER_HELP: &str = "\
-A single node that was down for over an hour, or whose clock has leapt, deletes nothing by age for up to a day. This ends the \
+A single node that was down for over an hour, or whose clock has leapt, delays its deletions for up to a day. This ends the \
 wait. Check the host's date first: what has expired by it is deleted.";
 
 pub(super) fn commands(data: Arg) -> [Command; 2] {

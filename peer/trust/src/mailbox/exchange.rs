@@ -53,6 +53,8 @@ pub struct PoolMailbox<'a, S> {
     pool: PoolId,
     pub(super) ledger: &'a Ledger,
     now_ms: u64,
+    /// The date of new entries.
+    arrival_ms: u64,
     keep_ms: Option<u64>,
     pub(super) records: Records,
     /// The records as they are in the store.
@@ -77,6 +79,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             pool,
             ledger,
             now_ms,
+            arrival_ms: now_ms,
             keep_ms,
             records,
             stored,
@@ -90,6 +93,12 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     /// Limits an exchange to the bytes that the quotas across pools leave for the caller's account and for the cluster.
     pub fn with_room(self, account_room: u64, cluster_room: u64) -> Self {
         PoolMailbox { account_room, cluster_room, ..self }
+    }
+
+    /// Dates new entries by a later time that may prove right, so that they lose none of their life if it does.
+    #[doc(hidden)]
+    pub fn arriving_at(self, arrival_ms: u64) -> Self {
+        PoolMailbox { arrival_ms: arrival_ms.max(self.now_ms), ..self }
     }
 
     /// Stores what `caller` sends, deletes what every device has, and returns what the caller lacks.
@@ -270,7 +279,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         if item.encoded_len() > ENTRY_HEADER_BYTES_MAX + ENTRY_BODY_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX {
             return Err("an entry is too long");
         }
-        let entry = HeldEntry::new(item.clone(), self.now_ms).ok_or("an entry's header does not decode")?;
+        let entry = HeldEntry::new(item.clone(), self.arrival_ms).ok_or("an entry's header does not decode")?;
         let (header, signed) = (&entry.header, item.entry.clone().unwrap_or_default());
         let mut keys = self.ledger.owner_of(caller).into_iter().flat_map(|person| &person.devices);
         let is_signed = keys.any(|key| {

@@ -419,3 +419,22 @@ async fn nothing_expires_on_any_path_while_the_clock_is_in_doubt() {
     assert_eq!(undatable.unwrap_err().code(), Code::Unavailable);
     assert_eq!(expire(false).await, [1, 1, 0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_night_off_a_mailbox_takes_messages_and_the_sweep_goes_on() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    cluster.clock.shift_by_us(16 * 3_600_000_000);
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let mut pool = Pool::create(&node, &ann, &bob).await;
+    let script = "UPDATE meta.pools SET keep_seconds = 3600, keep_since = now();
+        INSERT INTO meta.guests SELECT account_id, now() - interval '2 days' FROM meta.accounts WHERE login_name = 'bob'";
+    node.database.transaction(|tx| tx.execute_script(script)).await.unwrap();
+    cluster.clock.is_doubted.store(true, std::sync::atomic::Ordering::SeqCst);
+    pool.say().await;
+    rockpool_metadata::meta::guests::remove_expired(&node.database).await.unwrap();
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.guests").await, 0);
+
+    cluster.clock.is_doubted.store(false, std::sync::atomic::Ordering::SeqCst);
+    sweep(&node.database).await.unwrap();
+    assert_eq!(pool.bodies().await, [true]);
+}

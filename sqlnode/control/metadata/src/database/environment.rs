@@ -19,6 +19,12 @@ pub trait Environment: Send + Sync {
     fn fallback_us(&self) -> Option<i64> {
         None
     }
+
+    /// Returns true while background work must delete nothing by age, not even by the fallback.
+    #[doc(hidden)]
+    fn holds_deletions(&self) -> bool {
+        false
+    }
 }
 
 impl dyn Environment + '_ {

@@ -9,23 +9,24 @@ pub struct Tx<'a> {
     executor: &'a mut dyn Executor,
     now_us: i64,
     fallback_us: Option<i64>,
+    holds_deletions: bool,
 }
 
 impl<'a> Tx<'a> {
     /// Wraps a backend's open transaction, which began at `now_us` by the node's clock.
     pub fn new(executor: &'a mut dyn Executor, now_us: i64) -> Self {
-        Self { executor, now_us, fallback_us: None }
+        Self { executor, now_us, fallback_us: None, holds_deletions: false }
     }
 
     /// Takes over the environment's doubt in its clock.
     #[doc(hidden)]
     pub fn judged_by(self, environment: &dyn Environment) -> Self {
-        Self { fallback_us: environment.fallback_us(), ..self }
+        Self { fallback_us: environment.fallback_us(), holds_deletions: environment.holds_deletions(), ..self }
     }
 
-    /// Returns false while the node doubts its clock. Background work then deletes nothing by age.
-    pub(crate) fn trusts_clock(&self) -> bool {
-        self.fallback_us.is_none()
+    /// See [`Environment::holds_deletions`].
+    pub(crate) fn holds_deletions(&self) -> bool {
+        self.holds_deletions
     }
 
     /// Returns the current time, or its fallback while the clock is in doubt.

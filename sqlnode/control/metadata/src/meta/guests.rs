@@ -75,11 +75,11 @@ pub async fn remove_expired(database: &dyn Backend) -> Result<(), DbError> {
 }
 
 fn remove_one_expired(tx: &mut Tx<'_>) -> Result<bool, DbError> {
-    if !tx.trusts_clock() {
+    if tx.holds_deletions() {
         return Ok(false);
     }
     let sql = "SELECT account_id FROM meta.guests WHERE expires_at <= $1 LIMIT 1";
-    let Some(row) = tx.query_opt(sql, &[time(tx.now_us())])? else { return Ok(false) };
+    let Some(row) = tx.query_opt(sql, &[time(tx.expiry_us())])? else { return Ok(false) };
     let guest = AccountId(row.uuid(0)?);
     for pool in accounts::list_account_pools(tx, guest)? {
         membership::end(tx, pool, guest, None)?;

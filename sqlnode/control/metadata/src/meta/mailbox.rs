@@ -117,8 +117,11 @@ pub(crate) fn with_mailbox<'tx, T>(
 ) -> Result<T, DbError> {
     let keep_ms = retention_ms(tx, pool)?;
     let now_ms = u64::try_from(tx.trusted_us() / 1_000).unwrap_or_default();
+    let arrival_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
     let mut rows = MailboxRows { tx, pool };
-    PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms).and_then(operation).map_err(to_db_error)
+    PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms)
+        .and_then(|mailbox| operation(mailbox.arriving_at(arrival_ms)))
+        .map_err(to_db_error)
 }
 
 fn retention_ms(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<u64>, DbError> {
@@ -126,11 +129,9 @@ fn retention_ms(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<u64>, DbError> {
     tx.query_opt(sql, &[uuid(&pool.0)])?.map(|row| Ok(row.count(0)?.saturating_mul(1_000))).transpose()
 }
 
-/// A mailbox dates entries by the trusted time. This refuses those that would lose over half their life if the doubted
-/// clock proved right. Their devices keep them.
-pub(crate) fn must_be_able_to_date(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
-    let doubted_ms = tx.now_us().abs_diff(tx.expiry_us()) / 1_000;
-    if doubted_ms > 0 && doubted_ms > retention_ms(tx, pool)?.unwrap_or(u64::MAX).min(MAILBOX_LIFE_MS) / 2 {
+/// Refuses entries that would far outstay their life if the doubted clock proved wrong. Their devices keep them.
+pub(crate) fn must_be_able_to_date(tx: &Tx<'_>) -> Result<(), DbError> {
+    if tx.now_us().abs_diff(tx.expiry_us()) / 1_000 > MAILBOX_LIFE_MS / 2 {
         let text = "The mailbox takes no messages until this node's clock is confirmed. Tell the cluster's operator.";
         return Err(Refusal::new(RefusalKind::Unavailable, text).into());
     }
@@ -187,7 +188,7 @@ pub(super) async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
         });
         let Some(pool) = next.await?.map(PoolId) else { return outcome };
         let pruned = database.transaction(|tx| {
-            if !tx.trusts_clock() {
+            if tx.holds_deletions() {
                 return Ok(());
             }
             let ledger = ledgers.of(tx, pool)?;

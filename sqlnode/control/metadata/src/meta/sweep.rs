@@ -94,10 +94,10 @@ pub async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
 
 async fn delete_expired_batch(database: &dyn Backend, expiring: &ExpiryRule) -> Result<usize, DbError> {
     let swept = database.transaction(|tx| {
-        if !tx.trusts_clock() {
+        if tx.holds_deletions() {
             return Ok(0);
         }
-        let before = time(tx.now_us().saturating_sub(expiring.age_us));
+        let before = time(tx.expiry_us().saturating_sub(expiring.age_us));
         let rows = tx.query(expiring.find, &[before])?;
         for row in &rows {
             let key: Result<Vec<Value>, _> = (0..expiring.key_columns).map(|at| row.value(at).cloned()).collect();

@@ -28,7 +28,7 @@ impl Mailbox for Services {
             restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
             let ledger = self.load_ledger(tx, pool)?;
             if !is_poll {
-                mailbox::must_be_able_to_date(tx, pool)?;
+                mailbox::must_be_able_to_date(tx)?;
             }
             let account_room = if is_poll { 0 } else { mailbox_usage::account_room(tx, caller.account)? };
             mailbox::with_mailbox(tx, pool, &ledger, |mailbox| {

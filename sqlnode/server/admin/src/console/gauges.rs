@@ -131,7 +131,7 @@ fn clock_gauges(node: &DataSources) -> [GaugeSample; 2] {
     [
         GaugeSample::unlabelled(
             "clock_doubted",
-            "1 while this node doubts its clock, and deletes nothing by age",
+            "1 while this node doubts its clock, and deletes nothing by it",
             Some(verdict.doubt.is_some().into()),
         ),
         GaugeSample::unlabelled(

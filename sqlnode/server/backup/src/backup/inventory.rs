@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use rockpool_cluster::error::StartError;
-use rockpool_database::clock::Timeline;
+use rockpool_database::clock::{PROBATION_MAX_MS, TOLERANCE_MS, Timeline};
 use rockpool_runtime::Timestamp;
 
 use super::archive::{MANIFEST_FILE, is_backup_file, read_manifest};
@@ -162,6 +162,24 @@ impl Inventory {
         }
     }
 
+    /// Returns the length of the recent breaks in the backups' times. Each may be a leap of every clock, so it counts as
+    /// age only once backups have run again for as long, or for a day.
+    pub(super) fn unproven_ms(&self, timeline: &Timeline, every_ms: u64) -> u64 {
+        let ends = self.increments.iter().map(|increment| increment.id.until);
+        let mut timestamps: Vec<_> = self.fulls.iter().map(|full| full.timestamp).chain(ends).collect();
+        timestamps.sort_unstable();
+        let (mut run_ms, mut unproven_ms) = (0_u64, 0_u64);
+        for pair in timestamps.windows(2).rev() {
+            let step_ms = timeline.time_of(pair[1]).saturating_sub(timeline.time_of(pair[0]));
+            let is_break = step_ms > every_ms.saturating_add(TOLERANCE_MS);
+            if is_break && run_ms < step_ms.min(PROBATION_MAX_MS.unsigned_abs()) {
+                unproven_ms = unproven_ms.saturating_add(step_ms);
+            }
+            run_ms = run_ms.saturating_add(if is_break { every_ms } else { step_ms });
+        }
+        unproven_ms
+    }
+
     /// Returns the backups that no restore to `cutoff` or later needs. The newest complete full backup is never among
     /// them.
     pub(super) fn expired(&self, cutoff: Timestamp) -> Inventory {
@@ -257,6 +275,16 @@ mod tests {
         let in_progress = inventory([10], in_progress);
         assert_eq!((windows(&in_progress), in_progress.has_lost_latest()), (vec![(10, 20)], false));
         assert!(inventory([], ["notes.txt".to_owned(), "5-20-1-1-last".to_owned()]).increments.is_empty());
+    }
+
+    #[test]
+    fn a_break_counts_as_age_once_backups_have_run_as_long_or_for_a_day() {
+        const HOUR_MS: u64 = 3_600_000;
+        for (gap, run, unproven) in [(1, 0, 0), (5, 4, 5), (5, 5, 0), (900, 23, 900), (900, 24, 0)] {
+            let hours = (1..=3).chain(3 + gap..=3 + gap + run);
+            let backups = inventory(hours.map(|hour| Timestamp::from_wall_ms(hour * HOUR_MS).0), []);
+            assert_eq!(backups.unproven_ms(&Timeline::default(), HOUR_MS), unproven * HOUR_MS, "{gap}, {run}");
+        }
     }
 
     #[test]

@@ -14,11 +14,11 @@ const HOUR_MS: i64 = 3_600_000;
 /// A longer time between two runs counts as a leap, since a node can't tell the two apart.
 const DOWNTIME_MAX_MS: i64 = HOUR_MS;
 /// A leap is accepted after the node has run for as long as the leap is, or for this long.
-const PROBATION_MAX_MS: i64 = 24 * HOUR_MS;
+pub const PROBATION_MAX_MS: i64 = 24 * HOUR_MS;
 /// How long the last reading of a member that no longer answers counts.
 const READING_LIFE_US: u64 = 3_600_000_000;
 
-/// The reason why a node deletes nothing by age.
+/// The reason why a node deletes nothing by its clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Doubt {
     /// The other members have not been asked yet.
@@ -44,6 +44,11 @@ impl Verdict {
         self.trusted_ms.saturating_mul(1_000)
     }
 
+    /// After a leap forward, deletions go by the trusted time, since a node that is off every night is always in doubt.
+    pub(super) fn holds_deletions(&self) -> bool {
+        self.doubt.is_some_and(|doubt| doubt != Doubt::Leapt || self.ahead_ms < 0)
+    }
+
     /// Describes the doubt for an operator.
     pub fn warning(&self) -> Option<String> {
         let side = if self.ahead_ms > 0 { "ahead of" } else { "behind" };
@@ -54,7 +59,7 @@ impl Verdict {
             Doubt::Disputed => "differs from another member's, and no majority decides".to_owned(),
             Doubt::Leapt => format!("{distance} the last time that it trusted"),
         };
-        Some(format!("the node's clock {cause}; it deletes nothing by age"))
+        Some(format!("the node's clock {cause}; it deletes nothing by that clock"))
     }
 }
 
@@ -233,6 +238,25 @@ mod tests {
         check(&mut judge, at(30, 900), &[]);
         assert_eq!(check(&mut judge, at(53, 923), &[]), (Some(Doubt::Leapt), 153));
         assert_eq!(check(&mut judge, at(54, 924), &[]), (None, 924));
+    }
+
+    #[test]
+    fn a_node_that_is_off_every_night_deletes_a_few_days_late() {
+        let mut record = restart(100).record(at(0, 100));
+        for morning in (116..2_000).step_by(24) {
+            let mut judge = ClockJudge::new(at(0, morning), Some(record));
+            for hour in 0..=8 {
+                let now = at(hour, morning + hour);
+                check(&mut judge, now, &[]);
+                assert!(!judge.verdict(now).holds_deletions() && judge.verdict(now).ahead_ms <= 96 * HOUR_MS);
+                record = judge.record(now);
+            }
+        }
+        for (own, others) in [(1, &[][..]), (900, &[100]), (900, &[100, 100])] {
+            let mut judge = restart(own);
+            check(&mut judge, at(0, own), others);
+            assert!(judge.verdict(at(0, own)).holds_deletions());
+        }
     }
 
     #[test]

@@ -17,7 +17,7 @@ use rockpool_base::Now;
 use rockpool_metadata::database::{Environment, SystemEnvironment};
 use rockpool_runtime::read_clocks;
 
-pub use judge::{ClockJudge, ClockRecord, Doubt, TOLERANCE_MS, Verdict};
+pub use judge::{ClockJudge, ClockRecord, Doubt, PROBATION_MAX_MS, TOLERANCE_MS, Verdict};
 pub use recorder::{Recorder, Sample};
 pub use timeline::Timeline;
 
@@ -51,5 +51,9 @@ impl Environment for NodeClock {
     fn fallback_us(&self) -> Option<i64> {
         let verdict = self.verdict();
         verdict.doubt.map(|_| verdict.trusted_us())
+    }
+
+    fn holds_deletions(&self) -> bool {
+        self.verdict().holds_deletions()
     }
 }

@@ -148,6 +148,28 @@ mod tests {
     }
 
     #[test]
+    fn a_believed_clock_that_was_behind_makes_no_time_wrong() {
+        for restarts in [true, false] {
+            for behind in [8, 1_200, YEAR_MINUTES] {
+                let mut world = World::default();
+                for ahead in [0, -behind, 0] {
+                    world.run(restarts, ahead, false);
+                }
+                assert_eq!(world.refused(), Vec::from_iter(0..10), "{behind}");
+            }
+        }
+    }
+
+    #[test]
+    fn runs_that_stay_in_doubt_still_age() {
+        let mut world = World::default();
+        for night in 0..3 {
+            world.run(true, night * 1_000, night > 0);
+        }
+        assert_eq!(world.timeline.certainly_before(START_MS + 1_500 * MINUTE_MS), world.commits[9]);
+    }
+
+    #[test]
     fn many_restarts_lose_no_time_and_downtime_resolves_to_the_commit_before() {
         let mut world = World::default();
         world.run(true, YEAR_MINUTES, false);

@@ -52,7 +52,7 @@ struct Span {
     last_commit: Timestamp,
     /// True if a trusted clock has since shown an earlier time.
     is_disproved: bool,
-    /// True if neither a trusted clock nor the present one has.
+    /// True if neither a trusted clock nor the present one has, and its own clock was not behind.
     is_sound: bool,
 }
 
@@ -93,9 +93,8 @@ impl Timeline {
                 break;
             } else if wall_ms <= span.end_ms {
                 return span.period.timestamp_at(wall_ms);
-            } else if !span.period.is_doubted {
-                certain = span.last_commit;
             }
+            certain = span.last_commit;
         }
         certain
     }
@@ -154,6 +153,22 @@ impl Timeline {
             next = period;
         }
         spans.reverse();
+        distrust_undone_setbacks(&mut spans);
         spans
+    }
+}
+
+/// A clock that was set back, and later leapt over the time that it had left, may have been behind in between.
+fn distrust_undone_setbacks(spans: &mut [Span]) {
+    for at in 1..spans.len() {
+        let (earlier, later) = spans.split_at_mut(at);
+        let left = &earlier[at - 1];
+        if left.period.is_doubted && left.is_disproved {
+            continue;
+        }
+        let is_back = |span: &Span| span.is_sound && left.end_ms <= span.end_ms.saturating_add(TOLERANCE_MS);
+        if let Some(back) = later.iter().position(is_back).filter(|back| left.end_ms <= later[*back].period.start_ms) {
+            later[..back].iter_mut().for_each(|span| span.is_sound = false);
+        }
     }
 }

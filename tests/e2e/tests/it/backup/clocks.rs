@@ -10,7 +10,7 @@ use std::path::Path;
 
 const NOTES: &str = "SELECT string_agg(note, ' ' ORDER BY note) FROM notes";
 
-fn start_ahead(root: &Path, node: &mut Node, days: u32) -> Result<()> {
+fn start_ahead(root: &Path, node: &mut Node, days: i32) -> Result<()> {
     let mut command = node.start_command()?;
     command.env("LD_PRELOAD", preload::build(root, "clock", include_str!("shifted_clock.c"))?);
     command.env("CLOCK_AHEAD_DAYS", days.to_string());
@@ -92,6 +92,27 @@ async fn a_follower_in_the_future_uses_the_majoritys_time_and_is_not_ready() -> 
     Ok(())
 }
 
+#[tokio::test]
+async fn a_wrong_clock_that_is_believed_costs_no_backup_and_makes_no_time_wrong() -> Result<()> {
+    for (days, code, text) in [(30, 0, "new cluster"), (-1, 3, "clock was wrong")] {
+        let folder = tempfile::tempdir()?;
+        let (root, (mut node, cluster)) = (folder.path(), start_scheduled(folder.path(), "--full-every 2s --keep 1h")?);
+        let before = true_time(&node).await?;
+        let fulls = wait_until("full backups", DEADLINE, || full_backups(&cluster).ok().filter(|it| it.len() > 1))?;
+        for days in [days, 0] {
+            stop_node(&mut node)?;
+            // Without a past, it believes its clock, as the members of a majority do.
+            std::fs::remove_file(node.data.join("clock.json"))?;
+            start_ahead(root, &mut node, days)?;
+            node.wait_ready()?;
+            wait_for_increments(&node)?;
+        }
+        assert!(fulls.iter().all(|full| full.exists()), "backups have expired");
+        expect(root, &format!("restore --from to --data before --at {before}"), code, text)?;
+    }
+    Ok(())
+}
+
 #[test]
 fn an_operator_confirms_a_long_downtime() -> Result<()> {
     let folder = tempfile::tempdir()?;
@@ -100,7 +121,7 @@ fn an_operator_confirms_a_long_downtime() -> Result<()> {
     start_ahead(root, &mut node, 3)?;
     node.wait_ready()?;
     assert!(run(root, "doctor --data node")?.1.contains("confirm-clock"));
-    assert!(std::fs::read_to_string(&node.log)?.contains("deletes nothing by age"));
+    assert!(std::fs::read_to_string(&node.log)?.contains("deletes nothing by that clock"));
     expect(root, "confirm-clock --data node", 0, "trusts its clock")?;
     assert!(!run(root, "doctor --data node")?.1.contains("confirm-clock"));
     Ok(())

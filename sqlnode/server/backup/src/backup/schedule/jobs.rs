@@ -172,12 +172,14 @@ impl Jobs {
 
     async fn delete_expired(&self, storage: &Storage, inventory: &Inventory) -> Result<(), StartError> {
         let (clock, timeline) = (self.node.database.environment(), self.node.database.timeline()?);
-        let now_ms = clock.wall_time().0 / 1_000;
-        if clock.fallback_us().is_some() {
+        let now_ms = clock.fallback_us().unwrap_or(clock.now_us()).max(0).unsigned_abs() / 1_000;
+        if clock.holds_deletions() {
             return Ok(());
         }
         // Age is counted from the newest backup, so that nothing expires while backups fail.
-        let newest_ms = inventory.windows().last().map_or(0, |window| timeline.time_of(window.end)).min(now_ms);
+        let newest_ms = inventory.windows().last().map_or(0, |window| timeline.time_of(window.end));
+        let unproven_ms = inventory.unproven_ms(&timeline, self.schedule.every_seconds * 1_000);
+        let newest_ms = newest_ms.saturating_sub(unproven_ms).min(now_ms);
         let cutoff = timeline.certainly_before(newest_ms.saturating_sub(self.schedule.keep_seconds * 1_000));
         let expired = inventory.expired(cutoff);
         for full in expired.fulls {
