@@ -187,6 +187,8 @@ fn a_full_node_is_administered_and_backs_up_a_table_until_it_is_dropped() -> Res
     subject.execute("DROP TABLE heap")?;
     let is_collected = || subject.command(&format!("changes --until-now --after {before_drop}")).err();
     assert!(rockpool_e2e::process::within(Duration::from_secs(8), is_collected).is_none());
+    let names_way_out = |error: &anyhow::Error| error.to_string().contains("schedule --off");
+    wait_until("the advice", EXPECTED, || subject.command("backup status").err().filter(names_way_out))?;
     swap()?;
     wait_until("the collection", EXPECTED, is_collected)?;
 

@@ -30,6 +30,8 @@ use crate::backup::storage::Storage;
 /// How long failing backups may delay garbage collection. After that, the next backup has to be a full one.
 pub(super) const HOLD_MAX: Duration = Duration::from_secs(6 * 3_600);
 const CONCURRENT_DELETIONS: usize = 8;
+const FULL_DISK_ADVICE: &str = ". The node's disk is full, and dropped data is freed only once it is backed up, or after \
+    `rockpool-node backup schedule --off`";
 
 /// The parts of a running node that backups use.
 #[derive(Clone)]
@@ -95,14 +97,16 @@ impl Jobs {
     }
 
     async fn record_outcome(&self, name: &str, error: Option<&StartError>, restorable_until: Timestamp) {
-        if let Some(error) = error {
+        let advice = if self.node.engine.disk_space().full { FULL_DISK_ADVICE } else { "" };
+        let error = error.map(|error| format!("{error}{advice}"));
+        if let Some(error) = &error {
             tracing::warn!(target: log_target!(), %error, "a scheduled {name} failed; it is tried again");
         }
         let recorded = self.update_status(|status| {
             status.node = self.node.node.identity().node_id.0;
             status.restorable_until = status.restorable_until.max(restorable_until.0);
-            match error {
-                Some(error) => status.errors.insert(name.to_owned(), error.to_string()),
+            match &error {
+                Some(error) => status.errors.insert(name.to_owned(), error.clone()),
                 None => status.errors.remove(name),
             };
         });
