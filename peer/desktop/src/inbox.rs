@@ -19,6 +19,8 @@ const UNREAD_MAX: usize = 1000;
 const COUNT_SHOWN_MAX: usize = 99;
 const LINES_MAX: usize = 3;
 const NAME_CHARS_MAX: usize = 40;
+/// Enough for the marks after an author's name, which must not be cut off.
+const AUTHOR_CHARS_MAX: usize = 140;
 const TEXT_CHARS_MAX: usize = 160;
 
 #[derive(Default)]
@@ -144,7 +146,7 @@ impl Inbox {
                 self.unread.remove(self.unread.iter().position(|it| it.kind == Kind::Ordinary).unwrap_or(0));
             }
             let (id, device_id) = (post.id.clone(), post.device_id.clone());
-            let author = single_line(&post.author, NAME_CHARS_MAX);
+            let author = single_line(&post.author, AUTHOR_CHARS_MAX);
             self.unread.push_back(Unread { id, device_id, author, text: preview(post), kind, notified: false });
         }
         let earliest = self.last_shown_at.map_or(now, |at| at + NOTIFICATION_INTERVAL_MIN);

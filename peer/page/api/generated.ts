@@ -565,7 +565,7 @@ export type UploadLine =
 
 export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem>, preview?: Preview };
 
-export type UploadView = { offer: string, name: string, bytes: number, paused: string | null, receivers: Array<ReceiverView> };
+export type UploadView = { offer: string, name: string, bytes: number, paused: string | null, followed: boolean, receivers: Array<ReceiverView> };
 
 export type Verdict =
   | "met"

@@ -63,7 +63,9 @@ export function continues(before: Row | undefined, message: Held): boolean {
   if (before?.kind !== "message") return false;
   const [last, now] = [before.view(), message.view()];
   const close = Math.abs(now.at_ms - last.at_ms) < GROUP_MS && sameDay(now.at_ms, last.at_ms);
-  const sameVoice = last.device_id === now.device_id && last.whispered_to === now.whispered_to;
+  // The author's name carries the mark of a revoked device.
+  const sameAuthor = last.device_id === now.device_id && last.author === now.author;
+  const sameVoice = sameAuthor && last.whispered_to === now.whispered_to;
   // By its counter, which stays whatever is read before it.
   const isDue = Number(now.id.split(":")[1]) % GROUP_MESSAGES === 0;
   return !isDue && close && sameVoice && !now.reply_to && !now.gap_before;

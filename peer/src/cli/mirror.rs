@@ -57,7 +57,7 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
     let Some(mut local) = connect_if_open(context, &pool.pool_id).await? else {
         let folder = home.mirror_path(&pool.pool_id);
         if args.off
-            && let Err(error) = crate::files::remove_tree(&folder)
+            && let Err(error) = crate::files::remove_tree(&folder).and_then(|()| home.trash().delete_from(&folder))
         {
             let text = format!("cannot delete {}: {error}", print::format_path(&folder));
             return Err(ApiError::new(ErrorCode::Disk, text));

@@ -18,9 +18,12 @@ pub(super) async fn list(context: &Context) -> Result<(), ApiError> {
         if uploads.is_empty() {
             note!("This device offers nothing, and has served nobody");
         }
-        for UploadView { offer, name, bytes, paused, receivers, .. } in uploads {
+        for UploadView { offer, name, bytes, paused, followed, receivers, .. } in uploads {
             say!("{offer:.12}  {}  {}", print::sanitize_line(name), print::format_bytes(*bytes));
             paused.iter().for_each(|why| say!("  paused: {}", print::sanitize_line(why)));
+            if *followed {
+                say!("  followed: changes to its files are shared");
+            }
             receivers.iter().for_each(|receiver| say!("  {}", describe(receiver)));
             if receivers.is_empty() {
                 say!("  no other device is known to have it yet");

@@ -1,5 +1,6 @@
 //! Handlers for local API requests about files. Offers are made here; downloads go to the download manager.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rockpool_device::pool::{Call, Caller, FileRequest, transfers};
@@ -22,8 +23,12 @@ impl PoolDaemon {
             let text = format!("cannot make {}: {error}", to.display());
             return call.caller.answer(Err(ApiError::new(ErrorCode::Disk, text)));
         }
-        if let Request::Mirror { disk_bytes: None } = call.request {
-            self.update_mirror();
+        match call.request {
+            Request::Mirror { disk_bytes: None } => self.update_mirror(),
+            Request::Mirror { disk_bytes: Some(0) } => {
+                self.delete_from_trash(self.home.mirror_path(&self.pool.to_string()))
+            }
+            _ => {}
         }
         let Some((request, caller)) = self.open.handle_call(call, self.downloads.manager().running()) else { return };
         let (open, downloads) = (&self.open, &mut self.downloads);
@@ -69,11 +74,43 @@ impl PoolDaemon {
             let why = format!("{} offers are open: withdraw one first", limits::OFFERS_PER_DEVICE_MAX);
             return caller.answer(Err(ApiError::new(ErrorCode::Limit, why)));
         }
+        if (wanted.to.is_some() || !self.open.wants_following(&caller))
+            && let Err(error) = self.stop_following(paths, &caller)
+        {
+            return caller.answer(Err(error));
+        }
         let home = self.home.root().to_owned();
         let recipient = |id: &EntryId| self.open.peer().log().whisper_info(*id).map(|whisper| whisper.to);
         let earlier = self.storage.own_offers.iter().filter(|(id, _)| recipient(id) == wanted.to);
         let earlier = earlier.map(|(id, own)| (*id, own.manifest.clone(), own.source.clone())).collect();
         offers::spawn_offer_hashing(wanted, earlier, home, &self.storage, caller, self.loop_events.clone());
+    }
+
+    /// Ends the following of all offers with a file at or below `paths`, since the user now means something else by them.
+    fn stop_following(&mut self, paths: &[PathBuf], caller: &Caller) -> Result<(), ApiError> {
+        let resolve = |path: &PathBuf| rockpool_os::name::canonicalize(path).ok();
+        let paths = Vec::from_iter(paths.iter().filter_map(resolve).chain(paths.iter().cloned()));
+        let is_below = |file: &PathBuf| paths.iter().any(|path| file.starts_with(path));
+        let is_meant = |own: &OwnOffer| {
+            own.source
+                .files
+                .iter()
+                .flatten()
+                .any(|file| is_below(&file.path) || resolve(&file.path).as_ref().is_some_and(is_below))
+        };
+        self.pending_offers
+            .values_mut()
+            .filter(|it| it.is_followed)
+            .for_each(|pending| pending.is_followed = !is_meant(&pending.own));
+        for (id, own) in &self.storage.own_offers {
+            if self.open.is_followed(*id) && is_meant(own) {
+                self.open.set_followed(*id, false)?;
+                caller.event(Event::Warning {
+                    text: format!("your offer {:.12} has these files, and is no longer followed", own.root.to_string()),
+                });
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn on_offer_hashed(&mut self, prepared: offers::HashedOffer) {

@@ -132,7 +132,12 @@ impl PoolDaemon {
             };
             match finding {
                 Finding::Unchanged => self.resume_offer(root, false),
-                Finding::StillChanged => {}
+                // Another offer of the same content may have ended the pause.
+                Finding::StillChanged => {
+                    if let Some(why) = self.open.set_offer_paused(root, Some("its files changed".into())) {
+                        self.open.set_offer_paused(root, Some(why));
+                    }
+                }
                 Finding::Restamped(source) => self.update_source(id, source),
                 Finding::Unavailable(why) => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed.clear());

@@ -1,6 +1,7 @@
 //! An open pool with its offers, downloads and files. `event_loop` drives it, or a simulation through `stepped`.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -40,6 +41,8 @@ pub(super) struct PoolDaemon {
     pub(super) open: OpenPool,
     pub(super) storage: Storage,
     pub(super) downloads: Downloads,
+    /// The offers that the mirror has moved to the trash, with the folders that they had.
+    pub(super) trashed_offers: BTreeMap<EntryId, PathBuf>,
     pub(super) pending_offers: BTreeMap<CommandId, PendingOffer>,
     /// The downloads whose files are being made durable, each with the reads that wait until those can be served.
     pub(super) deferred_reads: BTreeMap<Root, Vec<(Ticket, ReadRange)>>,
@@ -62,6 +65,7 @@ impl PoolDaemon {
         self.storage.is_check_due = true;
         self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
         self.update_mirror();
+        self.erase_trashed_offers();
         self.storage.remove_unused_spools();
         self.downloads.drop_gone_callers(&self.open);
     }

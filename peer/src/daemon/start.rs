@@ -63,7 +63,9 @@ pub(super) fn open(
         _ => Ok(connect(me)),
     })?;
     let spools = home.spools_path(&pool.to_string());
+    let trashed_offers = home.trash().mirrored_offers(&home.mirror_path(&pool.to_string()));
     let mut daemon = PoolDaemon {
+        trashed_offers,
         home,
         pool,
         pool_name,

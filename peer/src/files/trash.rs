@@ -7,15 +7,17 @@
 //!
 //! Size and number bound it, not age, so a wrong clock deletes nothing.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, OpenOptions};
 use rockpool_os::folder;
+use rockpool_peer_core::EntryId;
 use rockpool_peer_core::names::sanitize_path;
 use rockpool_proto::limits::FILE_NAME_BYTES_MAX;
 use serde::{Deserialize, Serialize};
@@ -28,6 +30,7 @@ const NEWER_BYTES_MAX: u64 = 2 << 30;
 const NEWER_ITEMS_MAX: usize = 1_000;
 /// The space counted for each file besides its content.
 const FILE_OVERHEAD_BYTES: u64 = 4_096;
+const COPY_BLOCK_BYTES: u64 = 64 * 1024;
 
 /// What an item held. Each kind has its own limits, so that a busy mirror pushes out none of the user's files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +56,9 @@ pub(crate) struct TrashItem {
     pub(crate) bytes: u64,
     /// The path of one of the files, for display.
     pub(crate) first: String,
+    /// The entry that offered a mirrored copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offer: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -77,16 +83,29 @@ impl Trash {
 
     /// Takes a whole folder of the home.
     pub(crate) fn take_copy(&self, folder: &Path) -> io::Result<()> {
+        self.take_mirrored(folder, None, u64::MAX)
+    }
+
+    /// Takes a mirror's folder. Its earlier ones stay only within the mirror's own limit, which the user has fitted to the disk.
+    pub(crate) fn take_mirrored(&self, folder: &Path, offer: Option<EntryId>, limit_bytes: u64) -> io::Result<()> {
         if list_files(folder)?.is_empty() {
             return remove_tree(folder);
         }
-        let item = self.create_item(TrashKind::Copy, folder)?;
+        let item = TrashItem { offer: offer.map(|id| id.to_string()), ..self.create_item(TrashKind::Copy, folder)? };
         if fs::rename(folder, self.files_path(item.number)).is_err() {
             // The folder is on another disk.
             move_tree(folder, &self.files_path(item.number))?;
             remove_tree(folder)?;
         }
-        self.finish_item(item).map(drop)
+        self.finish_item(item)?;
+        self.prune(limit_bytes, |item| Path::new(&item.from).parent() == folder.parent())
+    }
+
+    /// Returns the offers that came from this mirror, with their folders.
+    pub(crate) fn mirrored_offers(&self, mirror: &Path) -> BTreeMap<EntryId, PathBuf> {
+        let items =
+            self.items().unwrap_or_default().into_iter().filter(|item| Path::new(&item.from).starts_with(mirror));
+        items.filter_map(|item| Some((item.offer?.parse().ok()?, item.from.into()))).collect()
     }
 
     /// Returns the items, oldest first.
@@ -180,15 +199,20 @@ impl Trash {
             return self.delete(item.number).map(|()| item);
         }
         self.describe(&item)?;
+        self.prune(NEWER_BYTES_MAX, |old| old.kind == item.kind)?;
+        Ok(item)
+    }
+
+    fn prune(&self, newer_bytes_max: u64, counts: impl Fn(&&TrashItem) -> bool) -> io::Result<()> {
         let mut newer_bytes = 0u64;
-        for (newer_items, old) in self.items()?.iter().rev().filter(|old| old.kind == item.kind).enumerate() {
-            if newer_items >= NEWER_ITEMS_MAX || newer_bytes > NEWER_BYTES_MAX {
+        for (newer_items, old) in self.items()?.iter().rev().filter(counts).enumerate() {
+            if newer_items >= NEWER_ITEMS_MAX || newer_bytes > newer_bytes_max {
                 self.delete(old.number)?;
             }
             newer_bytes =
                 newer_bytes.saturating_add(old.bytes).saturating_add(old.files.saturating_mul(FILE_OVERHEAD_BYTES));
         }
-        Ok(item)
+        Ok(())
     }
 }
 
@@ -203,7 +227,9 @@ impl TrashBatch {
             move_file(parent, name, &self.trash.files_path(number).join(path)).map(drop)
         };
         take().map_err(|error: io::Error| {
-            io::Error::other(format!("the old file stays, as it cannot go to the trash: {error}"))
+            io::Error::other(format!(
+                "the old file stays, as it cannot go to the trash: {error}. For room: rockpool trash empty"
+            ))
         })
     }
 
@@ -217,7 +243,7 @@ impl TrashBatch {
             Ok(TrashItem { files, first, .. }) => format!("{files} earlier files, such as {first},"),
             Err(_) => "earlier files".into(),
         };
-        Some(format!("{what} in {from} went to the trash. To undo that: rockpool trash restore {number}"))
+        Some(format!("{what} in {from} went to the trash. To restore: rockpool trash restore {number}"))
     }
 }
 
@@ -297,7 +323,17 @@ fn copy_durably(from: &Dir, name: &OsStr, to: &Dir, new_name: &OsStr) -> io::Res
     let mut copy = to.open_with(new_name, OpenOptions::new().write(true))?.into_std();
     // Some file systems store no modes or times.
     let _ = copy.set_permissions(before.permissions());
-    io::copy(&mut source, &mut copy)?;
+    let mut block = Vec::new();
+    while (&mut source).take(COPY_BLOCK_BYTES).read_to_end(&mut block)? > 0 {
+        // A sparse file stays sparse.
+        if block.iter().all(|byte| *byte == 0) {
+            copy.seek_relative(block.len() as i64)?
+        } else {
+            copy.write_all(&block)?
+        }
+        block.clear();
+    }
+    copy.set_len(before.len())?;
     let _ = before.modified().and_then(|time| copy.set_modified(time));
     copy.sync_all().and_then(|()| folder::sync(to))?;
     let after = from.open(name)?.into_std().metadata()?;
@@ -335,6 +371,19 @@ mod tests {
         discard(&trash, home, "huge", NEWER_BYTES_MAX);
         discard(&trash, home, "small", 1);
         assert_eq!(names(&trash), ["film", "huge", "small"]);
+    }
+
+    #[test]
+    fn mirror_fills_the_trash_only_to_its_own_limit() {
+        let home = tempfile::tempdir().unwrap();
+        let trash = Trash::of_home(home.path());
+        for name in ["a", "b", "c"] {
+            let folder = home.path().join("mirror").join(name);
+            fs::create_dir_all(&folder).unwrap();
+            File::create(folder.join(name)).unwrap().set_len(15_000_000).unwrap();
+            trash.take_mirrored(&folder, None, 20_000_000).unwrap();
+        }
+        assert_eq!(names(&trash), ["b", "c"]);
     }
 
     #[test]

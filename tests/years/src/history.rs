@@ -38,9 +38,9 @@ pub(crate) enum Talk {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Files {
     Send,
-    WhisperFiles,
+    SendWhisper,
     Follow,
-    ChangeFiles,
+    Overwrite,
     Resend,
     Withdraw,
     Get,
@@ -87,9 +87,9 @@ const ACTS: &[(Act, usize)] = &[
     (Act::Talk(Talk::Moderate), 1),
     (Act::Talk(Talk::Vote), 1),
     (Act::Files(Files::Send), 10),
-    (Act::Files(Files::WhisperFiles), 3),
+    (Act::Files(Files::SendWhisper), 3),
     (Act::Files(Files::Follow), 1),
-    (Act::Files(Files::ChangeFiles), 5),
+    (Act::Files(Files::Overwrite), 5),
     (Act::Files(Files::Resend), 6),
     (Act::Files(Files::Withdraw), 1),
     (Act::Files(Files::Get), 5),

@@ -42,6 +42,8 @@ pub(crate) struct Post {
     pub(crate) at_ms: u64,
     /// Whether a person has asked to retract or withdraw it.
     pub(crate) is_ended: bool,
+    /// Whether that was anybody but a thief.
+    pub(crate) is_rightly_ended: bool,
     /// The devices that its author knew to be shut out.
     pub(crate) hidden_from: BTreeSet<Device>,
     /// Whether its device was revoked already.
@@ -77,7 +79,11 @@ pub(crate) struct Holder {
     /// Whether it may have held posts while nobody looked, or without showing them.
     pub(crate) has_unseen_posts: bool,
     pub(crate) may_trash_mirror: bool,
+    /// Whether its user has chosen a limit that old copies must give way to, also in the trash.
+    pub(crate) has_small_mirror: bool,
     pub(crate) posts: BTreeSet<usize>,
+    /// All that its mirror has ever held.
+    pub(crate) mirrored: BTreeSet<Content>,
     pub(crate) posts_in_backup: Option<BTreeSet<usize>>,
     pub(crate) files: Tree,
 }

@@ -35,6 +35,7 @@ impl Model {
             }
         }
         for (path, &content) in &sight.files {
+            self.devices[device].mirrored.extend(path.starts_with("home/mirror").then_some(content));
             let is_sent = self.offers_with(content).any(|(_, post, _)| self.may_read(device, post));
             ensure!(is_sent || self.writers[content] == device, "rule 2: d{device} has {path:?}, which nobody sent it");
         }
@@ -81,8 +82,10 @@ impl Model {
         {
             let (is_mirrored, is_own) = (path.starts_with("home/mirror"), self.writers[*content] == device);
             let is_erased =
-                self.offers_with(*content).any(|(_, it, _)| it.is_ended || self.may_have_expired(device, it));
-            if is_mirrored && is_erased {
+                self.offers_with(*content).any(|(_, it, _)| it.is_rightly_ended || self.may_have_expired(device, it));
+            let is_copy =
+                is_mirrored || (path.starts_with("home/trash") && self.devices[device].mirrored.contains(content));
+            if is_copy && (is_erased || self.devices[device].has_small_mirror) {
                 continue;
             }
             ensure!(anywhere.contains(content), "rule 3: d{device} has destroyed {path:?}");
@@ -109,8 +112,9 @@ impl Model {
         let was_whole = |tree: &Tree| tree.values().all(|it| holder.files.values().any(|held| held == it));
         in_use.contains(&content)
             || holder.may_trash_mirror
-            || self.offers_with(content).any(|(number, _, files)| {
-                !was_whole(&files.tree)
+            || self.offers_with(content).any(|(number, post, files)| {
+                post.is_ended
+                    || !was_whole(&files.tree)
                     || self
                         .later_versions(number)
                         .any(|(_, post, new)| post.is_ended || new.tree.values().all(|it| in_use.contains(it)))

@@ -89,6 +89,18 @@ impl MessageLog {
         known.is_some_and(|known| self.late.includes(id, known.time.ms))
     }
 
+    /// Returns what to add to the author's name if an entry may come from a thief or a former member. Every front end shows
+    /// that name, and a program that compares it is not misled.
+    #[doc(hidden)]
+    pub fn author_mark(&self, directory: &Directory, id: EntryId) -> &'static str {
+        let is_dated_after = |since_ms| self.entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms);
+        match directory.device(id.device).and_then(|device| device.revoked_at_ms) {
+            _ if !self.is_late(id) && !directory.invalid_since_ms(id.device).is_some_and(is_dated_after) => "",
+            Some(_) => " [revoked device]",
+            None => " [former member]",
+        }
+    }
+
     /// Returns a number that changes when entries of the log become late, or cease to be.
     #[doc(hidden)]
     pub fn late_revision(&self) -> u64 {

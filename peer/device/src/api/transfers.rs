@@ -61,6 +61,10 @@ pub struct UploadView {
     pub bytes: u64,
     /// Why this device cannot serve its offer at present.
     pub paused: Option<String>,
+    /// Whether changes to the files go out unasked.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub followed: bool,
     pub receivers: Vec<ReceiverView>,
 }
 

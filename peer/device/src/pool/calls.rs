@@ -235,7 +235,7 @@ impl OpenPool {
     fn withdraw_offer(&mut self, offer: &str, caller: Caller) {
         let root = match view::find_offer(&self.machine.peer, offer) {
             Ok((_, offer)) => offer.manifest_root,
-            Err(error) => return caller.answer(Err(error)),
+            Err(error) => return caller.answer(Err(offer_versions::explain_replacement(self.peer(), offer, error))),
         };
         let (peer, me) = (&self.machine.peer, self.machine.peer.device_id());
         let mut own = peer.offers();

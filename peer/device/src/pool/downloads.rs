@@ -357,7 +357,20 @@ impl Downloads {
         if !to.has_root() {
             return Err(ApiError::new(ErrorCode::Invalid, format!("{} is not absolute", to.display())));
         }
-        let (offer, options) = self.resolve(open, offer, view::find_offer_to_get(open.peer(), offer))?;
+        let (mut offer, options) = self.resolve(open, offer, view::find_offer_to_get(open.peer(), offer))?;
+        // The sender of a paused offer lacks some of its content, which others may have.
+        offer.is_own &= !open.paused_offers.contains_key(&offer.root);
+        // The download would take over the mirror's record, and nobody would serve the files.
+        if let Some((mirror, record)) = open.mirror.as_ref().zip(self.manager.record(offer.root))
+            && mirror.contains(record)
+            && record.destination.folder != to
+            && open.peer().serves(offer.root)
+            && open.peer().seeders_in_reach(offer.root) == 1
+        {
+            let text =
+                format!("only this device's mirror has it now. Copy it from {}", record.destination.folder.display());
+            return Err(ApiError::new(ErrorCode::Unavailable, text));
+        }
         Ok((offer, Destination { folder: to, hidden: allow.hidden, executable: allow.executable }, options))
     }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use rockpool_peer_core::downloads::{Destination, DownloadManager, DownloadRecord, Offer, RecordState, Request};
-use rockpool_peer_core::{Kind, Peer, Root, Time};
+use rockpool_peer_core::{EntryId, Kind, Peer, Root, Time};
 
 use super::mirror_plan::{Candidate, plan};
 use super::{offer_versions, view};
@@ -44,8 +44,9 @@ impl Mirror {
         self.folder.join(root.to_string())
     }
 
+    /// Compares only `mirror/POOL`, since the home may have been restored or moved elsewhere.
     pub(super) fn contains(&self, record: &DownloadRecord) -> bool {
-        record.destination.folder.parent() == Some(self.folder.as_path())
+        record.destination.folder.iter().rev().skip(1).take(2).eq(self.folder.iter().rev().take(2))
     }
 
     /// Returns the requests that bring the downloads in line with the open offers and the limit.
@@ -117,13 +118,22 @@ impl Mirror {
         // The driver moves a retired download's files to the trash. What a person or retention has erased must not linger there.
         let evict = |root| {
             let offer = manager.record(root).and_then(|record| record.offer);
-            let is_erased = offer
-                .and_then(|id| peer.log().entry(id))
-                .is_some_and(|it| it.kind == Kind::FileOffer && it.is_dropped());
-            if is_erased || self.limit.is_none() { Request::Delete(root) } else { Request::Retire(root) }
+            match offer.is_some_and(|id| is_erased(peer, id)) {
+                _ if self.limit.is_none() => Some(Request::Delete(root)),
+                // Without the cluster, a retraction may come from a device that is revoked already.
+                true => peer.is_attached().then_some(Request::Delete(root)),
+                false => Some(Request::Retire(root)),
+            }
         };
-        plan.evict.into_iter().map(evict).chain(gets).collect()
+        plan.evict.into_iter().filter_map(evict).chain(gets).collect()
     }
+}
+
+/// Returns whether an offer was retracted or has expired.
+pub(super) fn is_erased(peer: &Peer, id: EntryId) -> bool {
+    peer.log().offer(id).is_none()
+        && peer.log().is_withdrawn(peer.directory(), id)
+        && peer.log().entry(id).is_some_and(|it| it.kind == Kind::FileOffer && it.is_dropped())
 }
 
 fn disk_bytes(size_bytes: u64, files: u32) -> u64 {

@@ -3,7 +3,7 @@
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
-use rockpool_peer_core::{Command, Recipient, TransferCommand};
+use rockpool_peer_core::{Command, EntryId, Recipient, Root, TransferCommand};
 use rockpool_proto::DeviceId;
 
 use super::caller::Caller;
@@ -101,6 +101,20 @@ impl OpenPool {
     pub fn enable_mirror(&mut self, folder: PathBuf) -> Result<(), ApiError> {
         self.mirror = Some(Mirror::new(folder, self.home.mirror_limit(self.pool)?));
         Ok(())
+    }
+
+    /// Returns the newest entry that has offered `root` to the pool, open or not.
+    #[doc(hidden)]
+    pub fn last_offer_of(&self, root: Root) -> Option<EntryId> {
+        let log = self.peer().log();
+        log.before(None)
+            .find(|id| log.offer(*id).is_some_and(|it| it.manifest_root == root) && log.whisper_info(*id).is_none())
+    }
+
+    /// Returns whether a mirror must keep nothing of an offer, not even in the trash.
+    #[doc(hidden)]
+    pub fn must_erase_copies_of(&self, offer: EntryId) -> bool {
+        self.peer().is_attached() && super::mirror::is_erased(self.peer(), offer)
     }
 
     pub(super) fn handle_mirror_request(&mut self, disk_bytes: Option<u64>) -> Result<Reply, ApiError> {

@@ -27,6 +27,9 @@ impl OpenPool {
                 listed.extend(offer_versions::all_offers(peer).find(|(_, offer)| offer.manifest_root == *root));
             }
         }
+        let followed = Vec::from_iter(
+            peer.offers().into_iter().filter(|(id, _)| self.is_followed(*id)).map(|(_, it)| it.manifest_root),
+        );
         let receiver = |(_, upload): &(Root, Upload)| ReceiverView {
             device: view::device_view(peer, upload.device),
             state: match upload.state {
@@ -42,6 +45,7 @@ impl OpenPool {
             offer: offer.manifest_root.to_string(),
             name: sanitize_file_name(offer.name.as_bytes()),
             bytes: offer.size_bytes,
+            followed: followed.contains(&offer.manifest_root),
             paused: self.paused_offers.get(&offer.manifest_root).cloned().or_else(|| {
                 let is_lost = id.device == peer.device_id() && !peer.serves(offer.manifest_root);
                 is_lost

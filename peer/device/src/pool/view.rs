@@ -31,15 +31,10 @@ pub(super) fn device_view(peer: &Peer, id: DeviceId) -> DeviceView {
     }
 }
 
-/// Returns the view of an entry's device. If the entry may come from a thief or a former member, the author's name says so:
-/// every front end shows that, and a program that compares names is not misled.
+/// Returns the view of an entry's device, with a mark if the entry is doubtful.
 pub(super) fn author_view(peer: &Peer, id: EntryId) -> DeviceView {
-    let (mut view, directory) = (device_view(peer, id.device), peer.directory());
-    let is_dated_after = |since_ms| peer.log().entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms);
-    if peer.log().is_late(id) || directory.invalid_since_ms(id.device).is_some_and(is_dated_after) {
-        let is_revoked = directory.device(id.device).is_some_and(|device| device.revoked_at_ms.is_some());
-        view.author += if is_revoked { " [revoked device]" } else { " [former member]" };
-    }
+    let mut view = device_view(peer, id.device);
+    view.author += peer.log().author_mark(peer.directory(), id);
     view
 }
 

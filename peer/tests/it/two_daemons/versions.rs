@@ -165,3 +165,29 @@ async fn retracting_a_followed_offer_ends_its_versions() {
     ann.send_request(Request::Retract { message: first.marks.message }).await.unwrap();
     wait_until(async || bob.offers().await.is_empty()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_returns_an_overwritten_file_and_keeps_nothing_that_is_retracted() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    write_files(ann.folder(), &[("notes", "one")]);
+    let offer = ann.offer(&ann.folder().join("notes")).await;
+    wait_until(async || matches!(bob.send_request(Request::Mirror { disk_bytes: None }).await, Ok(Reply::Mirror(it)) if it.offers == 1)).await;
+    ann.close().await;
+    bob.wait_for_links(0).await;
+    assert!(bob.download(&offer.id, &bob.folder().join("in")).await.unwrap_err().message.contains("Copy it from"));
+
+    write_files(ann.folder(), &[("notes", "overwritten")]);
+    ann.reopen(&hub).await;
+    wait_until(async || ann.uploads().await[0].paused.is_some()).await;
+    ann.download(&offer.id, &ann.folder().join("back")).await.unwrap();
+    assert_eq!(list_files(&ann.folder().join("back")), ["notes=one"]);
+
+    ann.send_request(Request::Withdraw { offer: offer.id }).await.unwrap();
+    wait_until(async || bob.run(&["trash"]).await.1.contains("notes")).await;
+    bob.close().await;
+    ann.send_request(Request::Retract { message: offer.marks.message }).await.unwrap();
+    bob.reopen(&hub).await;
+    wait_until(async || bob.run(&["trash"]).await.1.contains("is empty")).await;
+}

@@ -18,14 +18,14 @@ impl Play<'_> {
         let name = if choice.is_multiple_of(3) { "scan" } else { "camera" };
         let request = match act {
             Files::Send | Files::Follow => return self.send(device, name, None, act == Files::Follow, choice),
-            Files::WhisperFiles => return self.send(device, name, Some(other), false, choice),
+            Files::SendWhisper => return self.send(device, name, Some(other), false, choice),
             Files::Resend => {
                 return self.change_source(device, name, choice).and_then(|()| self.send(device, name, None, false, 0));
             }
-            Files::ChangeFiles if choice < 90 => {
+            Files::Overwrite if choice < 90 => {
                 return self.change_source(device, name, choice).and_then(|()| self.world.wait(WHILE));
             }
-            Files::ChangeFiles => {
+            Files::Overwrite => {
                 let received = ["got", "inbox"].into_iter().flat_map(|it| disk::read(&folder, it).into_keys());
                 return pick(received, choice).map_or(Ok(()), |path| self.write(device, &path));
             }
@@ -37,12 +37,12 @@ impl Play<'_> {
             }
             Files::Accept => json!({ "kind": "stop_accepting", "from": NAMES[other] }),
             Files::Mirror if choice < 110 => {
-                self.model.devices[device].may_trash_mirror |= choice >= 80;
+                self.model.devices[device].has_small_mirror |= choice >= 80;
                 json!({ "kind": "mirror", "disk_bytes": if choice < 80 { 1 << 30 } else { 40_000 } })
             }
             Files::Mirror => {
                 self.ask(device, json!({ "kind": "mirror", "disk_bytes": 0 }))?;
-                self.forget_files(device, "home/mirror");
+                self.forget_files(device, "home");
                 return self.world.wait(MOMENT);
             }
         };
@@ -74,7 +74,7 @@ impl Play<'_> {
         let path: PathBuf = if name == "scan" { top } else { top.join(["a", "b", "A", "sub/c", "d"][choice % 5]) };
         self.write(device, &path)?;
 
-        // Whoever follows files has agreed to whatever they will hold.
+        // Whoever follows files has agreed to whatever they will hold, until the next plain `send`.
         let now = disk::read(&folder.join("out"), name);
         let followed = self
             .model
@@ -115,6 +115,9 @@ impl Play<'_> {
         };
         let number = self.add_post(device, to)?;
         let id = if let Some(Reply::Offered(offer)) = self.ask(device, request)? { Some(offer.id) } else { None };
+        let earlier =
+            self.model.posts.iter_mut().filter(|post| post.device == device).filter_map(|post| post.files.as_mut());
+        earlier.filter(|files| files.name == name && id.is_some()).for_each(|files| files.is_followed &= is_followed);
         self.model.posts[number].files = Some(model::Files { name, tree, id, is_followed });
         Ok(())
     }

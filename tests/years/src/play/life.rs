@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use serde_json::json;
 
 use super::{MOMENT, Play, WHILE};
-use crate::history::{Life, Step, Talk};
+use crate::history::{Files, Life, Step, Talk};
 use crate::model::Holder;
 use crate::world::{Change, DAY_MS, Device, Fault, NAMES, Person};
 
@@ -162,8 +162,11 @@ impl Play<'_> {
         self.gather(choice)?;
         for stolen in Vec::from_iter(self.sights.keys().copied().filter(|it| self.model.devices[*it].is_revoked)) {
             self.set_clock(stolen, -YEAR_MS)?;
-            if self.look(stolen)? {
-                self.talk(stolen, if choice < 90 { Talk::Say } else { Talk::Edit }, choice)?;
+            match choice {
+                _ if !self.look(stolen)? => {}
+                ..80 => self.talk(stolen, Talk::Say, choice)?,
+                80..100 => self.talk(stolen, Talk::Edit, choice)?,
+                _ => self.use_files(stolen, Files::Withdraw, choice)?,
             }
         }
         self.world.wait(WHILE)

@@ -213,6 +213,7 @@ impl Play<'_> {
 
     fn end_post(&mut self, by: Device, number: usize) {
         self.model.posts[number].is_ended = true;
+        self.model.posts[number].is_rightly_ended |= !self.model.devices[by].is_revoked;
         self.model.posts[number].touched_by.insert(by);
     }
 

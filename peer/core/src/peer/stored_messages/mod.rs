@@ -217,7 +217,8 @@ impl StoredMessages {
         let entry = self.inbox.unretracted_entry(ctx.conversation, id).ok_or(Refusal::NotFound("message"))?;
         let saved = SavedMessage {
             pool_name: state.ledger().current_name().to_owned(),
-            author: directory.author_of(id.device).unwrap_or_default(),
+            author: directory.author_of(id.device).unwrap_or_default()
+                + ctx.conversation.log.author_mark(directory, id),
             device_name: directory.name_of(id.device).unwrap_or_default(),
             at_ms: entry.shown_ms(ctx.now.wall_ms),
             text: current_text(ctx.conversation, &entry).ok_or(Refusal::NotFound("message"))?,
