@@ -86,19 +86,19 @@ fn old_offers_of_every_kind_are_served() -> Result<()> {
             it["name"] == "for one device.txt" && it["paused"].as_str().is_some_and(|why| why.ends_with("changed"))
         })?;
 
-        ensure_deleted_by(&sender, &fetched.join("piped.txt"), || {
+        ensure_deleted_by(&sender.home, &fetched.join("piped.txt"), || {
             sender.must(&["withdraw", &offer_id(&sender, "piped.txt")?])
         })
     })
 }
 
 /// Checks that the home has a copy of `original` before `action`, and soon after it none.
-fn ensure_deleted_by<T>(device: &Device, original: &Path, action: impl FnOnce() -> Result<T>) -> Result<()> {
+fn ensure_deleted_by<T>(folder: &Path, original: &Path, action: impl FnOnce() -> Result<T>) -> Result<()> {
     let hash = hash(original)?;
     let content = hash.as_bytes();
-    wait_until("a copy of the file", DEADLINE, || has_file(&device.home, content).ok()?.then_some(()))?;
+    wait_until("a copy of the file", DEADLINE, || has_file(folder, content).ok()?.then_some(()))?;
     action()?;
-    wait_until("the deletion of a file", DEADLINE, || (!has_file(&device.home, content).ok()?).then_some(()))
+    wait_until("the deletion of a file", DEADLINE, || (!has_file(folder, content).ok()?).then_some(()))
 }
 
 fn has_file(folder: &Path, content: &[u8; 32]) -> Result<bool> {
@@ -192,10 +192,13 @@ fn old_mirrors_serve_without_the_sender_and_go_on_mirroring() -> Result<()> {
         fs::rename(root.join("files/paused.txt"), shared.join("paused.txt"))?;
         let (sender, _at_sender) = open(&env, SENDER, POOL)?;
         wait_for_output(&mirror, &["mirror", POOL], |usage| (usage["offers"] == 9).then_some(()))?;
-        ensure_deleted_by(&mirror, &shared.join("preview.jpg"), || {
+        ensure_deleted_by(&mirror.home.join("mirror"), &shared.join("preview.jpg"), || {
             sender.must(&["withdraw", &offer_id(&sender, "preview.jpg")?])
         })?;
-        ensure_deleted_by(&mirror, &shared.join("album/a.jpg"), || mirror.must(&["mirror", POOL, "--off"]))?;
+        // The withdrawn file is in the trash until mirroring ends.
+        ensure_deleted_by(&mirror.home, &shared.join("preview.jpg"), || {
+            ensure_deleted_by(&mirror.home, &shared.join("album/a.jpg"), || mirror.must(&["mirror", POOL, "--off"]))
+        })?;
         ensure_as_offered(&env, &root.join("files/eve"), "note.txt").context("the user's own download")
     })
 }

@@ -218,8 +218,12 @@ impl World {
             let (history, mut shown) = (peer.history(None, usize::MAX), BTreeSet::new());
             for entry in &history {
                 let author = self.people.device_index(entry.id.device).ok_or("an unknown device wrote an entry")?;
-                if out_since_ms[author].is_some_and(|out_ms| entry.header.time.ms > out_ms) {
-                    return Err(format!("{:?} is shown, although d{author} wrote it after its removal", entry.id));
+                let is_marked = !peer.log().author_mark(peer.directory(), entry.id).is_empty();
+                if is_marked && out_since_ms[author].is_none() {
+                    return Err(format!("{:?} is marked, although d{author} is a member", entry.id));
+                }
+                if !is_marked && out_since_ms[author].is_some_and(|out_ms| entry.header.wall_ms > out_ms) {
+                    return Err(format!("{:?} has no mark, although d{author} wrote it after its removal", entry.id));
                 }
                 if message_text(&entry.body).is_some_and(|words| !shown.insert(words)) {
                     return Err(format!("{entry:?} is there twice"));
