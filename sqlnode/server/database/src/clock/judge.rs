@@ -125,7 +125,7 @@ impl ClockJudge {
         self.readings.insert(node, (now.time, offset_ms(Now { wall_ms, ..now })));
     }
 
-    /// Judges the clock anew. The driver calls it every few seconds, after asking the `others`.
+    /// Checks the clock again. The driver calls it every few seconds, after asking the `others`.
     pub fn check(&mut self, now: Now, others: &[NodeId]) {
         self.readings.retain(|node, (at, _)| others.contains(node) && now.time.since_us(*at) < READING_LIFE_US);
         let own = offset_ms(now);
