@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rockpool_catalog::access::meta::{META_SCHEMA, is_internal_schema};
 use rockpool_catalog::access::{Authority, Requirement, check_requirements, denied_error};
 use rockpool_catalog::session::{Present, SessionInfo};
-use rockpool_catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
+use rockpool_catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, Table, main_database};
 use rockpool_parser::SyntaxTree;
 use rockpool_parser::name::name_parts;
 use rockpool_plan::TableAccess;
@@ -20,14 +20,31 @@ pub(crate) fn capture_present(catalog: Arc<Catalog>, store: &dyn Store, session:
     Ok(Present { is_superuser: is_stored_superuser(&session.user, store, &catalog)?, catalog })
 }
 
-/// Returns the session for refreshing another role's materialized view, whose functions must run as that role.
-pub(crate) fn refreshing_session(tree: &SyntaxTree, catalog: &Catalog, session: &SessionInfo) -> Option<SessionInfo> {
+fn refreshed_view<'a>(tree: &SyntaxTree, catalog: &'a Catalog, session: &SessionInfo) -> Option<&'a Table> {
     let SyntaxTree::Refresh(refresh) = tree else { return None };
     let Relation::Table(view) =
         catalog.resolve_relation(&name_parts(&refresh.name).ok()?, &catalog.usable_search_path(session)).ok()??
     else {
         return None;
     };
+    Some(view)
+}
+
+/// Fails if a role that refreshes a view by open access would fill it with what its owner may not read.
+pub(crate) fn check_refresh(
+    tree: &SyntaxTree,
+    requirements: &[Requirement],
+    catalog: &Catalog,
+    session: &SessionInfo,
+) -> Result<()> {
+    refreshed_view(tree, catalog, session)
+        .filter(|view| !Authority::current(catalog, session).inherits(&view.owner))
+        .map_or(Ok(()), |view| check_limiting_role(&view.owner, requirements, false, catalog, session))
+}
+
+/// Returns the session for refreshing another role's materialized view, whose functions must run as that role.
+pub(crate) fn refreshing_session(tree: &SyntaxTree, catalog: &Catalog, session: &SessionInfo) -> Option<SessionInfo> {
+    let view = refreshed_view(tree, catalog, session)?;
     // Without functions and grants nothing is at stake, and a superuser can refresh any role's view of `meta`.
     let matters = !catalog.routines.is_empty() || !catalog.access.is_unused();
     (matters && Authority::current(catalog, session).inherits(&view.owner))
@@ -72,6 +89,33 @@ pub(crate) fn authorize(
         check_requirements(requirements, session, catalog, present.as_ref().map(|present| &*present.catalog))?;
     }
     Ok(())
+}
+
+/// Fails unless `role` could do what the current user is about to do.
+pub(crate) fn check_limiting_role(
+    role: &str,
+    requirements: &[Requirement],
+    is_ddl: bool,
+    catalog: &Catalog,
+    session: &SessionInfo,
+) -> Result<()> {
+    let authority = Authority::of(catalog, session, role);
+    let refuse = |what: &str| {
+        Err(denied_error(format!("code in a relation of \"{role}\" cannot {what} as \"{}\"", session.user)))
+    };
+    if is_ddl && !authority.is_superuser && !authority.has_open_access {
+        return refuse("change the schema");
+    }
+    let own = requirements.iter().filter(|it| it.role == session.user);
+    let needed = Vec::from_iter(own.map(|it| Requirement { role: role.to_owned(), ..it.clone() }));
+    check_requirements(&needed, session, catalog, None)?;
+    // The plan has the policies of the current user.
+    let mut tables = needed.iter().filter_map(|it| catalog.table_by_id(it.object));
+    if tables.any(|table| authority.is_subject_to_policies(table)) {
+        refuse("use a table with policies")
+    } else {
+        Ok(())
+    }
 }
 
 /// Fails unless an ordinary role only reads columns that were granted to it.

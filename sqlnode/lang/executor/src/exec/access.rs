@@ -39,7 +39,7 @@ pub(super) fn may_show(table: &Table, columns: &[usize], ctx: &Context<'_>) -> b
 pub(super) fn check_sequence_call(call: SequenceCall, sequence: &Sequence, ctx: &Context<'_>) -> Result<()> {
     let (catalog, session) = (ctx.runtime.catalog, ctx.runtime.session);
     let user = ctx.runtime.current_user();
-    let is_own = user == session.user;
+    let is_own = user == session.user && ctx.runtime.trigger_owner().is_none();
     if user == DEFAULT_OWNER || (is_own && ctx.runtime.permitted_calls.borrow().contains(&(sequence.id, call))) {
         return Ok(());
     }
@@ -54,7 +54,9 @@ pub(super) fn check_sequence_call(call: SequenceCall, sequence: &Sequence, ctx: 
         column.is_some_and(|column| column.identity.is_some()) && ctx.runtime.changed_tables.borrow().contains(&table)
     };
     if call != SequenceCall::Next || !sequence.owned_by.is_some_and(fills_identity) {
-        Authority::of(catalog, session, user).require(&Securable::sequence(catalog, sequence), wanted)?;
+        for role in ctx.runtime.limiting_roles().iter().map(String::as_str).chain([user]) {
+            Authority::of(catalog, session, role).require(&Securable::sequence(catalog, sequence), wanted)?;
+        }
     }
     ctx.runtime.permitted_calls.borrow_mut().extend(is_own.then_some((sequence.id, call)));
     Ok(())

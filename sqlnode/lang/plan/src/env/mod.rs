@@ -28,7 +28,7 @@ mod sizes;
 pub use definition::Definitions;
 pub use empty_store::EmptyStore;
 pub use names::{name_resolver, text_context};
-pub use owner::OwnerGuard;
+pub use owner::{OwnerGuard, TableOwner};
 pub use params::decode_params;
 pub use params::undecoded_param;
 pub use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};

@@ -39,7 +39,15 @@ pub fn name_resolver<'a>(catalog: &'a Catalog, session: &'a SessionInfo) -> Box<
 
 impl NameResolver<'_> {
     pub(super) fn expression_owner(&self) -> Option<&str> {
-        Some(&self.catalog.table_by_id(self.acting.get().in_expressions?)?.owner)
+        self.table_owner().filter(|owner| owner.is_lent).map(|owner| owner.role)
+    }
+
+    pub(super) fn table_owner(&self) -> Option<super::TableOwner<'_>> {
+        let acting = self.acting.get();
+        Some(super::TableOwner {
+            role: &self.catalog.table_by_id(acting.table?)?.owner,
+            is_lent: acting.in_expressions,
+        })
     }
 
     fn catalog_with_dependency(&self) -> &Catalog {
@@ -226,7 +234,7 @@ impl CatalogLookup for NameResolver<'_> {
     }
 
     fn authorize_setting(&self, name: &str, value: &str, store: Option<&dyn Store>) -> Result<()> {
-        if is_role_setting(name) && self.expression_owner().is_some() {
+        if is_role_setting(name) && self.table_owner().is_some() {
             let message = format!("cannot set parameter \"{name}\" within security-restricted operation");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
@@ -433,7 +441,7 @@ impl CatalogLookup for NameResolver<'_> {
         else {
             return Err(SqlError::unsupported("calling a user-defined function here"));
         };
-        host.call(&call.function, &call.values, self.expression_owner(), store).map(|results| call.values = results)
+        host.call(&call.function, &call.values, self.table_owner(), store).map(|results| call.values = results)
     }
 
     fn stored_bytes(

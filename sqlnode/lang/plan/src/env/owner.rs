@@ -1,4 +1,6 @@
 //! Runs a part of a statement as a table's owner, so that the owner's code does not get the privileges of its caller.
+//!
+//! Where open access may have let the caller add that code, it keeps the caller's role and gets the privileges that both have.
 
 use std::cell::Cell;
 
@@ -9,11 +11,20 @@ use rockpool_catalog::session::lock_session_state;
 
 use super::Runtime;
 
-/// The OIDs of the tables whose owners take the place of the session's user.
+/// The table whose code is running, and where its owner takes the place of the session's user.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ActingOwner {
-    pub(super) in_expressions: Option<u32>,
-    pub(super) in_triggers: Option<u32>,
+    pub(super) table: Option<u32>,
+    pub(super) in_expressions: bool,
+    in_triggers: bool,
+}
+
+/// The owner of the table that calls a routine.
+#[derive(Clone, Copy)]
+pub struct TableOwner<'a> {
+    pub role: &'a str,
+    /// False if the owner's privileges only limit those of the caller.
+    pub is_lent: bool,
 }
 
 /// Returns to the earlier role when it is dropped.
@@ -39,9 +50,15 @@ impl<'a> Runtime<'a> {
         self.names.expression_owner().unwrap_or(&self.session.user)
     }
 
-    /// Returns the role that triggers run as, unless that is the session's user.
-    pub fn trigger_owner(&self) -> Option<&str> {
-        Some(&self.catalog.table_by_id(self.acting().get().in_triggers?)?.owner)
+    pub fn trigger_owner(&self) -> Option<TableOwner<'_>> {
+        self.names.table_owner().map(|owner| TableOwner { is_lent: self.acting().get().in_triggers, ..owner })
+    }
+
+    /// Returns the roles that need a privilege besides the current user.
+    pub fn limiting_roles(&self) -> Vec<String> {
+        let mut roles = self.host().map(|host| host.limiting_roles()).unwrap_or_default();
+        roles.extend(self.names.table_owner().map(|owner| owner.role.to_owned()));
+        roles
     }
 
     /// Switches to the owner of a table whose rows a foreign key's action changes.
@@ -49,20 +66,16 @@ impl<'a> Runtime<'a> {
         let (owner, access) = (self.other_owner(table)?, &self.catalog.access);
         // With open access the caller may have added the key and the table's expressions itself, and then closed the table.
         let may_have_planted = !self.inherits(owner) && self.client_has_open_access();
-        // Nobody needs protection from a superuser's triggers.
-        if may_have_planted && reaches_superuser(access, owner) {
-            return None;
-        }
-        let acting =
-            ActingOwner { in_expressions: (!may_have_planted).then_some(table.id), in_triggers: Some(table.id) };
+        let in_triggers = !(may_have_planted && reaches_superuser(access, owner));
+        let acting = ActingOwner { table: Some(table.id), in_expressions: !may_have_planted, in_triggers };
         Some(OwnerGuard { runtime: self, outer: self.acting().replace(acting), settings: None })
     }
 
     /// Switches to the owner of a table whose rows are indexed or validated. The statement brings expressions of its own,
     /// so this only ever gives up privileges.
     pub fn as_owner_for_maintenance(&self, table: &Table) -> Option<OwnerGuard<'_>> {
-        self.other_owner(table).filter(|owner| self.inherits(owner))?;
-        let acting = ActingOwner { in_expressions: Some(table.id), in_triggers: Some(table.id) };
+        let is_lent = self.inherits(self.other_owner(table)?);
+        let acting = ActingOwner { table: Some(table.id), in_expressions: is_lent, in_triggers: is_lent };
         let settings = Some(lock_session_state(&self.session.state).changed_settings.clone());
         Some(OwnerGuard { runtime: self, outer: self.acting().replace(acting), settings })
     }

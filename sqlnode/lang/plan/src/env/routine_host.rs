@@ -5,19 +5,24 @@ use rockpool_catalog::{Sequence, Table, Trigger, TriggerEvent};
 use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Result, Store, Value};
 
-/// With an `owner`, a routine or a trigger is called by that role instead of the session's user.
+use super::TableOwner;
+
+/// With an `owner`, a routine or a trigger has at most that role's privileges.
 pub trait RoutineHost {
     /// Returns a function's value, or each value of its set. `store` is what the calling statement sees.
     fn call(
         &self,
         function: &ResolvedFunction,
         arguments: &[Value],
-        owner: Option<&str>,
+        owner: Option<TableOwner<'_>>,
         store: &dyn Store,
     ) -> Result<Vec<Value>>;
 
     /// Runs a trigger's function. Returns the row to go on with, or `None` to skip it.
-    fn fire(&self, call: &TriggerCall<'_>, owner: Option<&str>) -> Result<Option<Row>>;
+    fn fire(&self, call: &TriggerCall<'_>, owner: Option<TableOwner<'_>>) -> Result<Option<Row>>;
+
+    /// Returns the owners of the tables whose code runs under its caller's role.
+    fn limiting_roles(&self) -> Vec<String>;
 
     fn trigger_depth(&self) -> usize;
 

@@ -280,6 +280,7 @@ impl Ddl<'_> {
         table.view.iter_mut().for_each(|view| Arc::make_mut(view).populated = refresh.with_data);
         self.writer.put_table(&table)?;
         if refresh.with_data {
+            let _owner = self.runtime.as_owner_for_maintenance(&table);
             self.fill_view(table)?;
         }
         self.finish(CommandTag::Command("REFRESH MATERIALIZED VIEW"))

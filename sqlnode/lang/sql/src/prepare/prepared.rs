@@ -17,7 +17,7 @@ use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type};
 use super::cache::DatabaseCaches;
 use super::context::PlanContext;
 use super::nested::RoutineInput;
-use crate::authorize::authorize;
+use crate::authorize::{authorize, check_refresh};
 use crate::ddl;
 
 /// Plans are cached only for SQL texts up to this length.
@@ -190,7 +190,10 @@ impl Prepared {
         match self.action {
             // A session that has lost its role can still switch to another.
             Action::SetRole(..) => Ok(()),
-            _ => authorize(&self.requirements, &self.touched(session), &self.catalog, store, session),
+            _ => {
+                authorize(&self.requirements, &self.touched(session), &self.catalog, store, session)?;
+                check_refresh(self.statement.tree(), &self.requirements, &self.catalog, session)
+            }
         }
     }
 

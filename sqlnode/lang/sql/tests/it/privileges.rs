@@ -216,6 +216,61 @@ fn open_access_runs_the_triggers_of_an_action_as_any_owner_but_a_superuser() {
 }
 
 #[test]
+fn a_caller_with_open_access_lends_nothing_to_the_code_of_a_table() {
+    let mut wrong = Vec::new();
+    for (query, expected) in [
+        ("max(secret) FROM t", DENIED),
+        ("hidden()", DENIED),
+        ("max(a) FROM secured", DENIED),
+        ("max(a) FROM own", ""),
+        ("offered()", ""),
+    ] {
+        let mut db = Database::new(&format!(
+            "CREATE TABLE own (a int PRIMARY KEY); INSERT INTO own VALUES (1); CREATE TABLE secured AS TABLE own;
+             ALTER TABLE secured ENABLE ROW LEVEL SECURITY, OWNER TO bob; GRANT SELECT ON own, secured TO ann;
+             CREATE FUNCTION offered() RETURNS text SECURITY DEFINER LANGUAGE sql AS 'SELECT max(secret) FROM t';
+             CREATE FUNCTION hidden() RETURNS int LANGUAGE sql AS 'SELECT 1'; REVOKE ALL ON FUNCTION hidden FROM PUBLIC;
+             ALTER FUNCTION offered OWNER TO bob; ALTER FUNCTION hidden OWNER TO bob;
+             CREATE FUNCTION f(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS 'BEGIN PERFORM {query}; RETURN true; END';
+             CREATE TABLE child (a int REFERENCES own ON UPDATE CASCADE CHECK (f(a))); INSERT INTO child VALUES (1);
+             CREATE MATERIALIZED VIEW m AS SELECT f(1);
+             ALTER TABLE child OWNER TO ann; ALTER MATERIALIZED VIEW m OWNER TO ann; ALTER FUNCTION f OWNER TO ann"
+        ));
+        for sql in ["UPDATE own SET a = 2", "CREATE INDEX ON child (f(a))", "REFRESH MATERIALIZED VIEW m"] {
+            let found = state(db.run(&session("bob"), sql));
+            wrong.extend((found != expected).then_some((query, sql, found)));
+        }
+    }
+    assert_eq!(wrong, []);
+}
+
+#[test]
+fn a_refresh_by_open_access_reads_only_what_the_owner_may() {
+    let mut db = Database::new("CREATE MATERIALIZED VIEW m AS TABLE t; ALTER MATERIALIZED VIEW m OWNER TO ann");
+    for (change, expected) in [("GRANT SELECT ON t TO ann", ""), ("REVOKE SELECT ON t FROM ann", DENIED)] {
+        db.root(change);
+        assert_eq!(state(db.run(&session("bob"), "REFRESH MATERIALIZED VIEW m")), expected);
+    }
+}
+
+#[test]
+fn a_default_that_an_action_evaluates_is_limited_by_its_owner() {
+    for (default, statement) in [
+        ("nextval('s')", "NULL"),
+        ("f()", "PERFORM nextval('s')"),
+        ("f()", "DROP SEQUENCE s"),
+        ("f()", "ALTER ROLE bob PASSWORD 'x'"),
+    ] {
+        let mut db = Database::new(&format!(
+            "CREATE SEQUENCE s; CREATE FUNCTION f() RETURNS int LANGUAGE plpgsql AS $$ BEGIN {statement}; RETURN 1; END $$;
+             CREATE TABLE child (a int DEFAULT {default} REFERENCES t ON DELETE SET DEFAULT); INSERT INTO child VALUES (2);
+             ALTER TABLE child OWNER TO ann; GRANT REFERENCES ON t TO ann"
+        ));
+        assert_eq!(state(db.run(&session("bob"), "DELETE FROM t WHERE id = 2")), DENIED, "{default}, {statement}");
+    }
+}
+
+#[test]
 fn a_role_option_that_older_nodes_would_ignore_is_refused() {
     let (db, root) = (Database::new(""), session("root"));
     for (version, options, expected) in [

@@ -18,7 +18,7 @@ use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
 use super::cursors::RoutineCursor;
 use super::host::Host;
 use super::plans::Step;
-use crate::authorize::refreshing_session;
+use crate::authorize::{check_limiting_role, refreshing_session};
 use crate::prepare::{Action, Prepared};
 use crate::routines::{Callee, Completed, Executor, RAISE_ROUTINE, Request, RowVisitor, SavedFrame};
 
@@ -147,6 +147,11 @@ impl NestedExecutor<'_, '_> {
 
     fn run_step(&self, step: Step, request: &Request, visit: &mut RowVisitor<'_>) -> Result<Completed> {
         let (prepared, columns) = match step {
+            Step::Role(_) if !self.host.limiting_roles().is_empty() => {
+                return Err(rockpool_catalog::access::denied_error(
+                    "cannot change roles within security-restricted operation",
+                ));
+            }
             Step::Role(statement) => return self.host.change_roles(&statement),
             Step::Run(prepared, columns) => (prepared, columns),
             Step::Fetch(fetch) => return self.fetch(&fetch, visit),
@@ -162,6 +167,10 @@ impl NestedExecutor<'_, '_> {
                     .map(|()| Completed::command("SET"));
             }
         };
+        for role in self.host.limiting_roles() {
+            let (session, is_ddl) = (self.host.state.session()?, matches!(prepared.action, Action::Ddl));
+            check_limiting_role(&role, &prepared.requirements, is_ddl, &prepared.catalog, &session)?;
+        }
         // What follows a lock expects to see its previous holder's writes, but keeps the snapshot from before.
         if prepared.routines.takes_advisory_lock || *prepared.statement.kind() == StatementKind::Lock {
             self.host.shared.inspect(|shared| shared.validates_reads.set(true));

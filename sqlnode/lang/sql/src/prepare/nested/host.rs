@@ -10,7 +10,7 @@ use rockpool_catalog::{
     INLINE_BLOCK_OID, Routine, RoutineKind, Sequence, TriggerTiming, depend_on_routines, write_sequence_epoch,
 };
 use rockpool_executor as exec;
-use rockpool_plan::env::{RoutineHost, Runtime, TriggerCall};
+use rockpool_plan::env::{RoutineHost, Runtime, TableOwner, TriggerCall};
 use rockpool_types::func::{ResolvedFunction, Volatility};
 use rockpool_types::{Privileges, Result, SqlError, SqlState, Store, Type, Value};
 
@@ -45,19 +45,27 @@ impl Host<'_, '_> {
         self.state.catalog.borrow().routines.by_id(oid).cloned().ok_or_else(missing)
     }
 
-    /// Returns true if a table's function gets the privileges of the table's `owner`. By open access, a role can put its
-    /// own functions on another's table, so either their author or their caller must have those privileges already.
-    fn runs_as(&self, function: u32, owner: Option<&str>) -> Result<bool> {
-        let Some(owner) = owner else { return Ok(false) };
+    /// Calls a table's function as the table's `owner`, or else limited by it. By open access, a role can put its
+    /// own functions on another's table, so either their author or their caller must have the owner's privileges already.
+    fn with_owner<T>(&self, function: u32, owner: TableOwner<'_>, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        let TableOwner { role: owner, is_lent } = owner;
         let (catalog, session) = (self.state.catalog(), self.state.session()?);
         let inherits = |role: &str| role == owner || Authority::of(&catalog, &session, role).inherits(owner);
-        Ok(catalog.routines.by_id(function).is_some_and(|routine| inherits(&routine.owner))
+        let is_trusted = catalog.routines.by_id(function).is_some_and(|routine| inherits(&routine.owner))
             || inherits(&session.user)
-            || !is_open_access_in_use(&catalog.access))
+            || !is_open_access_in_use(&catalog.access);
+        match is_lent && is_trusted {
+            true => self.state.with_session(Some(owner), &[], run),
+            false => self.state.with_limiting_role(owner, run),
+        }
     }
 
     fn check_execute_privilege(&self, routine: &Routine, store: &dyn Store) -> Result<()> {
         let (planner, mut plans) = (self.planner(store)?, self.state.plans.borrow_mut());
+        for role in self.limiting_roles() {
+            Authority::of(&planner.catalog, &planner.session, &role)
+                .require(&Securable::routine(routine), Privileges::EXECUTE)?;
+        }
         let permitted = &mut plans.valid_for(&planner).permitted;
         if !permitted.contains(&routine.id) {
             depend_on_routines(store)?;
@@ -159,12 +167,12 @@ impl RoutineHost for Host<'_, '_> {
         &self,
         function: &ResolvedFunction,
         arguments: &[Value],
-        owner: Option<&str>,
+        owner: Option<TableOwner<'_>>,
         store: &dyn Store,
     ) -> Result<Vec<Value>> {
         let oid = function.routine().map_or(INLINE_BLOCK_OID, |routine| routine.oid);
-        if self.runs_as(oid, owner)? {
-            return self.state.with_session(owner, &[], || self.call(function, arguments, None, store));
+        if let Some(owner) = owner {
+            return self.with_owner(oid, owner, || self.call(function, arguments, None, store));
         }
         let routine = match (oid, arguments) {
             (INLINE_BLOCK_OID, [Value::Text(code)]) => {
@@ -190,9 +198,9 @@ impl RoutineHost for Host<'_, '_> {
         })
     }
 
-    fn fire(&self, call: &TriggerCall<'_>, owner: Option<&str>) -> Result<Option<Row>> {
-        if self.runs_as(call.trigger.function, owner)? {
-            return self.state.with_session(owner, &[], || self.fire(call, None));
+    fn fire(&self, call: &TriggerCall<'_>, owner: Option<TableOwner<'_>>) -> Result<Option<Row>> {
+        if let Some(owner) = owner {
+            return self.with_owner(call.trigger.function, owner, || self.fire(call, None));
         }
         let store =
             self.latest_store().ok_or_else(|| SqlError::internal("a statement was planned without its triggers"))?;
@@ -213,6 +221,10 @@ impl RoutineHost for Host<'_, '_> {
         });
         depth.set(depth.get() - 1);
         returned
+    }
+
+    fn limiting_roles(&self) -> Vec<String> {
+        self.state.session.borrow().limiting_roles.clone()
     }
 
     fn trigger_depth(&self) -> usize {

@@ -26,6 +26,8 @@ pub(super) struct NestedSession {
     roles: Option<Arc<SessionRoles>>,
     /// True while code runs as its owner rather than as the session's role.
     runs_as_owner: bool,
+    /// The roles that need each privilege besides the current user.
+    pub(super) limiting_roles: Vec<String>,
 }
 
 fn last_value<'c>(changes: &'c [Change], name: &str) -> Option<&'c String> {
@@ -42,7 +44,7 @@ impl Drop for CallState<'_> {
 impl CallState<'_> {
     /// Returns the session with all changes so far. It is the same allocation for as long as nothing changes.
     pub(super) fn session(&self) -> Result<Rc<SessionInfo>> {
-        let NestedSession { current, applied, roles, runs_as_owner } = &mut *self.session.borrow_mut();
+        let NestedSession { current, applied, roles, runs_as_owner, limiting_roles } = &mut *self.session.borrow_mut();
         let current = current.get_or_insert_with(|| Rc::new(self.root.session.clone()));
         let pending =
             Some(&lock_session_state(&current.state).changed_settings).filter(|pending| **pending != *applied).cloned();
@@ -52,7 +54,10 @@ impl CallState<'_> {
                 pending.iter().filter(|it| last_value(&pending, &it.0) != last_value(applied, &it.0))
             {
                 match name.as_str() {
-                    "role" => *roles = Some(self.switch_role(&mut changed, value, *runs_as_owner)?),
+                    "role" => {
+                        *roles =
+                            Some(self.switch_role(&mut changed, value, *runs_as_owner || !limiting_roles.is_empty())?)
+                    }
                     _ => changed.set_for_routine(name, value)?,
                 }
             }
@@ -104,7 +109,8 @@ impl CallState<'_> {
         let inner = self.derive_session(owner, settings)?;
         let outer = self.session.borrow().clone();
         let runs_as_owner = outer.runs_as_owner || owner.is_some();
-        self.session.replace(NestedSession { current: Some(inner), runs_as_owner, ..outer.clone() });
+        let limiting_roles = if owner.is_some() { Vec::new() } else { outer.limiting_roles.clone() };
+        self.session.replace(NestedSession { current: Some(inner), runs_as_owner, limiting_roles, ..outer.clone() });
         let result = run();
         self.publish_roles(outer.roles.as_ref());
         // A SET clause also ends the effect of SET LOCAL on that setting.
@@ -113,6 +119,13 @@ impl CallState<'_> {
         pending.retain(|change| !is_confined(change));
         pending.extend(outer.applied.iter().filter(|change| is_confined(change)).cloned());
         self.session.replace(outer);
+        result
+    }
+
+    pub(super) fn with_limiting_role<T>(&self, role: &str, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        self.session.borrow_mut().limiting_roles.push(role.to_owned());
+        let result = run();
+        self.session.borrow_mut().limiting_roles.pop();
         result
     }
 
