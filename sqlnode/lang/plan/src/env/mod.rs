@@ -31,7 +31,7 @@ pub use names::{name_resolver, text_context};
 pub use owner::{OwnerGuard, TableOwner};
 pub use params::decode_params;
 pub use params::undecoded_param;
-pub use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};
+pub use result_cache::{MaterializeState, MaterializedRows, MemoCache, SharedIterations, SubqueryResult};
 pub use roles::{check_switched_roles, is_role_setting};
 pub use routine_host::{RoutineHost, TriggerCall};
 pub use routine_text::routine_signature;

@@ -48,3 +48,10 @@ pub struct MaterializedRows {
     pub rows: Vec<Row>,
     pub by_key: RowTable<Rc<Vec<usize>>>,
 }
+
+/// The first iterations of an uncorrelated recursive CTE, which its readers share.
+#[derive(Default)]
+pub struct SharedIterations {
+    pub rows: Vec<std::rc::Rc<Vec<Row>>>,
+    pub bytes: usize,
+}

@@ -69,6 +69,7 @@ pub struct Runtime<'a> {
     /// The key expressions of partitioned tables, and the checks of leaves, as far as rows have needed them.
     pub partition_keys: RefCell<BTreeMap<u32, std::rc::Rc<Vec<crate::plan::Expr>>>>,
     pub partition_checks: RefCell<BTreeMap<u32, std::rc::Rc<crate::plan::RowChecks>>>,
+    pub iterations: RefCell<BTreeMap<usize, super::SharedIterations>>,
     /// Working tables of recursive CTEs: the rows from the previous iteration.
     pub work: RefCell<BTreeMap<usize, std::rc::Rc<Vec<Row>>>>,
     /// Keys that were temporarily duplicated in deferrable unique indexes, with their table and index OIDs.
@@ -176,6 +177,7 @@ impl<'a> Runtime<'a> {
             domain_checks: RefCell::default(),
             domain_depth: Cell::new(0),
             ctes: RefCell::default(),
+            iterations: RefCell::default(),
             work: RefCell::default(),
             duplicate_keys: RefCell::default(),
             overwritten: RefCell::default(),
