@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 pub use heap::{CountingAllocator, count_elsewhere, hand_over, uncounted};
-pub use meter::{Usage, allow_steps, check, checkpoint, measure, run, step};
+pub use meter::{Usage, allow_steps, check, checkpoint, make_room, measure, run, settle, step};
 pub use stack::{deeper, drop_deep, require_large_stack, with_enough_stack, with_large_stack, with_large_stack_if};
 
 pub struct Budget {

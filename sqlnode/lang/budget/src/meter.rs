@@ -60,11 +60,17 @@ fn replace_budget(budget: Option<Budget>) {
 
 /// Fails if the statement has exceeded its budget. It notices a cancellation within a few dozen calls.
 pub fn check() -> Result<(), Exceeded> {
+    check_ahead(0)
+}
+
+#[inline(always)]
+fn check_ahead(bytes: usize) -> Result<(), Exceeded> {
     METER.with(|meter| {
         let Some(stack) = meter.stack.get() else { return Ok(()) };
         let left = meter.quick_checks_left.get();
-        if left == 0 || meter.heap.get() > meter.heap_mark.get() || stack.used_bytes() > meter.stack_mark.get() {
-            return meter.consult_budget(stack);
+        let heap = meter.heap.get().saturating_add_unsigned(bytes);
+        if left == 0 || heap > meter.heap_mark.get() || stack.used_bytes() > meter.stack_mark.get() {
+            return meter.consult_budget(stack, heap);
         }
         meter.quick_checks_left.set(left - 1);
         Ok(())
@@ -77,6 +83,30 @@ pub fn checkpoint() {
     if let Err(exceeded) = check() {
         resume_unwind(Box::new(exceeded));
     }
+}
+
+/// A [`checkpoint`] that charges an allocation before it is made. It does nothing for a small one.
+pub fn make_room(bytes: usize) {
+    if bytes >= HEAP_STEP_BYTES
+        && let Err(exceeded) = check_ahead(bytes)
+    {
+        resume_unwind(Box::new(exceeded));
+    }
+}
+
+/// Releases what has been freed since the last check, and `moved_bytes` that an estimate is about to cover.
+pub fn settle(moved_bytes: usize) {
+    let used = METER.with(|meter| {
+        meter.quick_checks_left.set(0);
+        meter.stack_mark.get().saturating_add_signed(meter.heap.get())
+    });
+    BUDGET.with(|budget| {
+        // It is borrowed if the budget's own reservation is the caller.
+        if let Ok(Some(budget)) = budget.try_borrow_mut().as_deref_mut() {
+            // The next check reports a failure.
+            let _ = budget.charge(used.saturating_sub(moved_bytes));
+        }
+    });
 }
 
 /// Allows more calls of [`step`].
@@ -93,9 +123,16 @@ pub fn step() {
     checkpoint();
 }
 
+impl Budget {
+    fn charge(&mut self, bytes: usize) -> Result<(), Exceeded> {
+        let bytes = bytes.saturating_sub(self.free_bytes).min(isize::MAX as usize);
+        uncounted(|| (self.reserve)(bytes.next_multiple_of(HEAP_STEP_BYTES)))
+    }
+}
+
 impl Meter {
     #[cold]
-    fn consult_budget(&self, stack: Stack) -> Result<(), Exceeded> {
+    fn consult_budget(&self, stack: Stack, heap: isize) -> Result<(), Exceeded> {
         // After a failure the next check fails too, in case the caller ignores this one.
         self.quick_checks_left.set(0);
         let touched = self.stack_mark.get().max(stack.check()?.next_multiple_of(STACK_STEP_BYTES));
@@ -105,10 +142,9 @@ impl Meter {
             if budget.cancel.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed)) {
                 return Err(Exceeded::Cancelled);
             }
-            let bytes = touched.saturating_add_signed(self.heap.get()).saturating_sub(budget.free_bytes);
-            uncounted(|| (budget.reserve)(bytes.next_multiple_of(HEAP_STEP_BYTES)))
+            budget.charge(touched.saturating_add_signed(heap))
         })?;
-        self.heap_mark.set(self.heap.get().saturating_add_unsigned(HEAP_STEP_BYTES));
+        self.heap_mark.set(heap.saturating_add_unsigned(HEAP_STEP_BYTES));
         self.quick_checks_left.set(QUICK_CHECKS_MAX);
         Ok(())
     }

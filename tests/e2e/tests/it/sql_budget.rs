@@ -85,10 +85,46 @@ fn wide() -> Vec<Case> {
     ]
 }
 
+/// Single calls whose results or working memory are many times the quota.
+fn calls() -> Vec<Case> {
+    [
+        ("repeat('x', 60000000)", "53200"),
+        ("repeat('x', 25000000)", "f"),
+        ("repeat('x', 20000000) || 'y'", "f"),
+        ("repeat('x', 20000000) LIKE '_'", "53200"),
+        ("to_json(repeat(chr(1), 12000000))", "53200"),
+        ("repeat('1 ', 10000000)::timestamp", "22007"),
+        ("repeat('a.', 14000000)::regclass", "42602 42P01"),
+        ("parse_ident(repeat('a.', 14000000))", "53200"),
+        ("array_fill(repeat('x', 100)::bytea, ARRAY[400000])::text[]", "53200"),
+        ("concat('[', repeat('[[[[[]]]]],', 300000), '1]')::jsonb", "53200"),
+        // Parsing would stop at the first element.
+        ("concat('[?', repeat(',1', 3000000), ']')::jsonb", "54000"),
+    ]
+    .map(|(call, expected)| case(call, format!("SELECT ({call}) IS NULL"), expected))
+    .into()
+}
+
+fn assignments() -> Vec<Case> {
+    let table = "BEGIN; CREATE TABLE u (a int[], v varchar(9)[], j jsonb, r t[]); INSERT INTO u DEFAULT VALUES";
+    [
+        ("a[#] = #", 8_000, "a[30]"),
+        ("v[#] = #", 2_000, "v[30]"),
+        ("j['#'] = '#'", 2_000, "j['30']"),
+        ("r[#].g = #", 30, "r[30].g"),
+    ]
+    .map(|(form, count, read)| {
+        case(form, format!("{table}; UPDATE u SET {} RETURNING {read}", list(form, count)), "30")
+    })
+    .into()
+}
+
 fn exponential() -> Vec<Case> {
     let between = "(@ BETWEEN false AND true)";
     let mut cases = vec![
         case("WITH", with_chain("SELECT x + x x FROM c@", 30) + " WHERE x > 0", "1073741824"),
+        case("RECURSIVE", with_chain("SELECT a.x FROM c@ a, c@ b UNION SELECT x FROM c#", 30), "1"),
+        case("recursive term", with_chain("SELECT x FROM c@ UNION SELECT a.x FROM c# a, c@", 30), "1"),
         case("CHECK", format!("ALTER TABLE t ADD CHECK {}", nest(between, "(g > 0)", 30)), REFUSED),
     ];
     for (form, innermost, expected) in [
@@ -182,6 +218,16 @@ fn wide_statements_work_within_their_memory() -> Result<()> {
 #[test]
 fn exponential_statements_are_shared_or_refused() -> Result<()> {
     check("", exponential())
+}
+
+#[test]
+fn a_single_call_stops_at_the_quota() -> Result<()> {
+    check("", calls())
+}
+
+#[test]
+fn assignments_to_subscripts_do_not_copy_each_other() -> Result<()> {
+    check("", assignments())
 }
 
 #[test]

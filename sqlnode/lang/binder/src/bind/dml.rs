@@ -476,7 +476,7 @@ impl Binder<'_> {
                 if let Some(part) = part {
                     // Several assignments to elements of one column are applied in order.
                     let before = match earlier {
-                        Some(earlier) => bound[earlier].value.clone(),
+                        Some(earlier) => std::mem::replace(&mut bound[earlier].value, Expr::null(Type::Unknown)),
                         None => Expr::column(target.scan.columns[at].0, table.columns[at].ty.clone()),
                     };
                     let value = self.bind_part_assignment(before, &table.columns[at].name, &part, value)?;

@@ -8,17 +8,36 @@ use sqlparser::ast::{self, AccessExpr};
 use super::Binder;
 use super::user_type::without_domain;
 
-/// Selects a field without copying the earlier assignments to other fields.
+/// Returns what an earlier assignment has given a field.
+fn assigned_field(mut row: &mut Expr, at: usize) -> Option<&mut Expr> {
+    loop {
+        let Expr::Intrinsic { op, args, .. } = row else { return None };
+        match **op {
+            Intrinsic::WithField(assigned) if assigned == at => return Some(&mut args[1]),
+            Intrinsic::WithField(_) => row = &mut args[0],
+            _ => return None,
+        }
+    }
+}
+
+/// Selects an unassigned field without copying the assignments to other fields.
 fn field_of(mut row: &Expr, at: usize, ty: &Type) -> Expr {
     while let Expr::Intrinsic { op, args, .. } = row
-        && let Intrinsic::WithField(assigned) = **op
+        && matches!(**op, Intrinsic::WithField(_))
     {
-        if assigned == at {
-            return args[1].clone();
-        }
         row = &args[0];
     }
     Expr::intrinsic(Intrinsic::Field(at), vec![row.clone()], ty.clone())
+}
+
+/// Returns a value and the earlier assignments to its elements. As a list, they are neither nested nor copied.
+fn into_steps(value: Expr) -> Vec<Expr> {
+    match value {
+        Expr::Intrinsic { op, args, .. } if matches!(*op, Intrinsic::Let) => args,
+        // A type's modifier is applied again after the last step.
+        Expr::Cast { expr, to, context: CastContext::Assignment, .. } if expr.ty() == to.base() => into_steps(*expr),
+        other => vec![other],
+    }
 }
 
 impl Binder<'_> {
@@ -58,14 +77,19 @@ impl Binder<'_> {
             [AccessExpr::Dot(ast::Expr::Identifier(field)), rest @ ..] => {
                 self.assign_field(before, name, field, rest, value)?
             }
-            _ => self.assign_elements(before, name, path, value)?,
+            _ => {
+                let step = self.assign_elements(Expr::Element(0, before.ty()), name, path, value)?;
+                let (result, mut steps) = (step.ty(), into_steps(before));
+                steps.push(step);
+                Expr::intrinsic(Intrinsic::Let, steps, result)
+            }
         };
         self.coerce_for_assignment(assigned, &ty, name)
     }
 
     fn assign_field(
         &mut self,
-        row: Expr,
+        mut row: Expr,
         name: &str,
         field: &ast::Ident,
         rest: &[AccessExpr],
@@ -79,6 +103,11 @@ impl Binder<'_> {
         let fields = ty.fields().ok_or_else(|| refuse(SqlState::DATATYPE_MISMATCH, "is not a composite type"))?;
         let at = fields.names().iter().position(|other| *other == field);
         let at = at.ok_or_else(|| refuse(SqlState::UNDEFINED_COLUMN, "has no such field"))?;
+        if let Some(earlier) = assigned_field(&mut row, at) {
+            let before = std::mem::replace(earlier, Expr::null(Type::Unknown));
+            *earlier = self.bind_part_assignment(before, &field, rest, value)?;
+            return Ok(row);
+        }
         let before = field_of(&row, at, &fields.types()[at]);
         self.charge_expr_memory(&before)?;
         let after = self.bind_part_assignment(before, &field, rest, value)?;
@@ -109,7 +138,6 @@ impl Binder<'_> {
                 return Err(self.unsupported_error("a volatile subscript before a field", value));
             }
             _ => {
-                self.charge_expr_memory(&array)?;
                 let indexes = uppers.children().into_iter().cloned().collect();
                 Expr::Subscript { array: Box::new(array.clone()), indexes, ty: Type::clone(element) }
             }

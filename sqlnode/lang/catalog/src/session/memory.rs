@@ -140,7 +140,10 @@ impl MemoryReservation {
     /// Grows or shrinks the reservation. On failure it is unchanged.
     pub fn resize(&mut self, bytes: usize) -> Result<()> {
         match bytes.checked_sub(self.bytes) {
-            Some(more) => self.memory.reserve_bytes(more)?,
+            Some(more) => self.memory.reserve_bytes(more).or_else(|_| {
+                rockpool_budget::settle(more);
+                self.memory.reserve_bytes(more)
+            })?,
             None => self.memory.release(self.bytes - bytes),
         }
         rockpool_budget::count_elsewhere(bytes.wrapping_sub(self.bytes) as isize);

@@ -124,7 +124,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         // As in PostgreSQL, errors caused by row values carry no position in the SQL text.
         Expr::Call { function, args, .. } => deeper(|| eval_call(function, args, env, ctx))?,
         Expr::Intrinsic { op, args, .. } if matches!(**op, Intrinsic::Let) => {
-            return eval_let(&args[0], &args[1], env, ctx);
+            return eval_let(&args[0], &args[1..], env, ctx);
         }
         Expr::Intrinsic { op, args, ty } => super::intrinsic::eval_intrinsic(op, args, ty, env, ctx)?,
         Expr::Compare { op, left, right } => {
@@ -254,9 +254,22 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
 }
 
 #[inline(never)]
-fn eval_let(operand: &Expr, body: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value> {
-    let elements = [eval(operand, env, ctx)?, Value::Null];
-    eval(body, Env { elements: Some(&elements), ..env }, ctx)
+fn eval_let(operand: &Expr, steps: &[Expr], env: Env<'_>, ctx: &Context<'_>) -> Result<Value> {
+    let mut value = eval(operand, env, ctx)?;
+    for step in steps {
+        let elements = [value, Value::Null];
+        let inner = Env { elements: Some(&elements), ..env };
+        value = match step {
+            Expr::Call { function, args, .. } => {
+                let mut arguments = deeper(|| eval_all(args, inner, ctx))?;
+                // This leaves the earlier value unshared.
+                drop(elements);
+                function.call_in_place(&mut arguments, &ctx.eval)?
+            }
+            other => eval(other, inner, ctx)?,
+        };
+    }
+    value.bounded()
 }
 
 /// Calls a scalar function. Up to two arguments need no allocation.

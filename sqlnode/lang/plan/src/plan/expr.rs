@@ -133,7 +133,7 @@ pub enum Intrinsic {
     /// Its argument, which is constant within a statement and evaluated once. The cache id is set when columns are
     /// resolved.
     Cached(usize),
-    /// Its second argument, in which the first [`Expr::Element`] stands for the value of its first.
+    /// Its last argument. In each, the first [`Expr::Element`] stands for the value of the one before.
     Let,
     /// The OID of the leaf that holds a row of a partitioned table. The arguments are the columns at these positions.
     LeafOid(Arc<Table>, Vec<usize>),

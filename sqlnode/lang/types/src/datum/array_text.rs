@@ -22,6 +22,7 @@ pub(super) fn print_array(array: &Array, context: &TextContext<'_>) -> String {
                 write_dimension(array, depth + 1, at, out, context);
                 continue;
             }
+            rockpool_budget::checkpoint();
             let value = array.values.get(*at).unwrap_or(&Value::Null);
             *at += 1;
             if value.is_null() {
@@ -70,6 +71,7 @@ pub(super) fn parse_array(text: &str, element: &Type, context: &TextContext<'_>)
                 let message = "upper bound cannot be less than lower bound";
                 return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
             }
+            rockpool_budget::checkpoint();
             bounds_given.push((lower, i64::from(upper) - i64::from(lower) + 1));
         }
         rest = body.trim_start();
@@ -177,6 +179,7 @@ pub(super) fn parse_array(text: &str, element: &Type, context: &TextContext<'_>)
                     ));
                 }
                 values.push(if !quoted && escaped_end == 0 && item.eq_ignore_ascii_case("null") {
+                    rockpool_budget::checkpoint();
                     Value::Null
                 } else {
                     expansion.count_element(decode_text(&item, element, context)?, item.len())?

@@ -5,7 +5,7 @@
 //!   group  := 32 bits, filled up with zeros
 //! ```
 
-use super::size_limits::SizeCounter;
+use super::size_limits::check_result_size;
 use super::{Type, Value};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -44,6 +44,7 @@ pub(crate) fn bits_value(bits: &[bool]) -> Value {
 
 pub(crate) fn bits_of(value: &Value) -> Vec<bool> {
     let Value::Bytea(bytes) = value else { return Vec::new() };
+    rockpool_budget::make_room(bytes.len() * 8);
     let groups = bytes.chunks_exact(GROUP_BYTES + 1);
     groups.flat_map(|group| unpack(&group[..GROUP_BYTES]).take(group[GROUP_BYTES].into())).collect()
 }
@@ -58,7 +59,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<bool>> {
         Some(digits) => (digits, 4, "hexadecimal"),
         None => (text.strip_prefix(['b', 'B']).unwrap_or(text), 1, "binary"),
     };
-    SizeCounter::default().add(digits.len() * width)?;
+    check_result_size(digits.len() * width)?;
     let mut bits = Vec::new();
     for c in digits.chars() {
         let invalid =
@@ -85,14 +86,14 @@ pub(super) fn fit(mut bits: Vec<bool>, ty: &Type, is_explicit: bool) -> Result<V
             _ => SqlError::new(SqlState::STRING_DATA_RIGHT_TRUNCATION, format!("bit string too long for type {ty}")),
         });
     }
-    SizeCounter::default().add(length)?;
+    check_result_size(length)?;
     bits.resize(length, false);
     Ok(bits_value(&bits))
 }
 
 /// Returns the lowest bits of an integer, with its sign repeated if there are too few.
 pub(super) fn from_integer(number: i64, length: u32) -> Result<Value> {
-    SizeCounter::default().add(length as usize)?;
+    check_result_size(length as usize)?;
     Ok(bits_value(&(0..length).rev().map(|at| number >> at.min(63) & 1 == 1).collect::<Vec<_>>()))
 }
 

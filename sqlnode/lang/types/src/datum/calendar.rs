@@ -307,7 +307,7 @@ pub(crate) fn parse_offset(text: &str) -> Option<i32> {
         return None;
     }
     let parts: Vec<i32> = if body.contains(':') {
-        body.split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?
+        body.split(':').take(4).map(|part| part.parse().ok()).collect::<Option<_>>()?
     } else if body.len() <= 2 {
         vec![body.parse().ok()?]
     } else if body.len() <= 4 {

@@ -164,7 +164,10 @@ pub fn cast(value: &Value, from: &Type, to: &Type, how: CastContext, context: &E
             if array.element == **element {
                 return Ok(value.clone());
             }
-            let values = array.values.iter().map(|item| cast(item, &array.element, element, how, context));
+            let values = array.values.iter().map(|item| {
+                rockpool_budget::checkpoint();
+                cast(item, &array.element, element, how, context)
+            });
             Value::Array(Arc::new(Array {
                 element: (**element).clone(),
                 dimensions: array.dimensions.clone(),

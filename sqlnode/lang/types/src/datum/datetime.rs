@@ -265,7 +265,10 @@ impl ParsedDateTime {
             };
             match (letters, Keyword::from_word(part)) {
                 (_, _) if part.is_empty() => return Err(ParseError::Format),
-                (false, _) => numbers.push(part),
+                (false, _) => {
+                    rockpool_budget::checkpoint();
+                    numbers.push(part);
+                }
                 (true, Some(Keyword::Month(month))) if self.set & PART_MONTH == 0 => {
                     (self.month, self.named_month) = (month, true);
                     self.set |= PART_MONTH;

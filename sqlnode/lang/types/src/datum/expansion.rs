@@ -23,6 +23,7 @@ impl ExpansionLimit {
 
     /// Counts an element or field that was decoded from `read_bytes` bytes of input.
     pub(super) fn count_element(&mut self, value: Value, read_bytes: usize) -> Result<Value> {
+        rockpool_budget::checkpoint();
         // A field can be one byte of input.
         let value = if matches!(value, Value::Record(_)) { self.1.count_element(value)? } else { value };
         self.charge_bytes(numeric_memory_bytes(&value).saturating_sub(read_bytes * EXEMPT_NUMBER_BYTES)).map(|()| value)

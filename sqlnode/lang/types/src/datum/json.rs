@@ -5,7 +5,8 @@ use std::fmt;
 
 use super::Numeric;
 use super::expansion::ExpansionLimit;
-use super::size_limits::SizeCounter;
+use super::json_text::punctuation;
+use super::size_limits::{SizeCounter, UNCHECKED_BYTES_MAX, VALUE_BYTES_MAX, check_result_size};
 use crate::context::try_any;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -28,6 +29,13 @@ pub enum Json {
 impl Json {
     /// Parses JSON text.
     pub fn parse(text: &str) -> Result<Json> {
+        const NODES_MAX: usize = VALUE_BYTES_MAX / size_of::<Json>();
+        // Counting is far quicker than building a tree up to the limit. Every element and member ends at such a mark.
+        if text.len() > NODES_MAX {
+            let nodes = punctuation(text).filter(|(_, mark)| matches!(mark, b',' | b']' | b'}'));
+            let nodes = nodes.filter(|(at, _)| !matches!(text.as_bytes()[..*at].trim_ascii_end(), [.., b'[' | b'{']));
+            check_result_size(nodes.take(NODES_MAX + 1).count() * size_of::<Json>())?;
+        }
         Parser::run(text, Purpose::Tree)
     }
 
@@ -247,6 +255,9 @@ impl fmt::Display for Json {
 
 /// Appends a JSON string literal.
 pub(crate) fn write_string(out: &mut String, text: &str) {
+    if text.len() > UNCHECKED_BYTES_MAX {
+        rockpool_budget::make_room(text.len() + 5 * text.bytes().filter(|byte| *byte < b' ').count());
+    }
     out.push('"');
     for c in text.chars() {
         match c {
@@ -257,7 +268,12 @@ pub(crate) fn write_string(out: &mut String, text: &str) {
             '\t' => out.push_str("\\t"),
             '\u{8}' => out.push_str("\\b"),
             '\u{c}' => out.push_str("\\f"),
-            c if c < ' ' => out.push_str(&format!("\\u{:04x}", c as u32)),
+            c if c < ' ' => {
+                if out.len() > UNCHECKED_BYTES_MAX {
+                    rockpool_budget::checkpoint();
+                }
+                out.push_str(&format!("\\u{:04x}", c as u32));
+            }
             c => out.push(c),
         }
     }
@@ -336,6 +352,9 @@ impl Parser<'_> {
     fn parse_value(&mut self, depth: usize) -> Result<Json> {
         if depth > JSON_DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "JSON is nested too deeply"));
+        }
+        if self.text.len() > UNCHECKED_BYTES_MAX {
+            rockpool_budget::checkpoint();
         }
         let builds = self.purpose == Purpose::Tree;
         if builds {

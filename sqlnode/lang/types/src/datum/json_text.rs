@@ -35,7 +35,7 @@ fn is_spaced_like_jsonb(text: &str) -> bool {
 }
 
 /// Returns the brackets, commas and colons outside strings, with their offsets.
-fn punctuation(text: &str) -> impl Iterator<Item = (usize, u8)> {
+pub(super) fn punctuation(text: &str) -> impl Iterator<Item = (usize, u8)> {
     let (mut in_string, mut escaped) = (false, false);
     text.bytes().enumerate().filter(move |(_, byte)| {
         match byte {

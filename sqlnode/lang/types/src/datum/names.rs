@@ -7,6 +7,9 @@ use std::sync::LazyLock;
 /// categories are `U` (unreserved), `C` (column name), `T` (type or function name) and `R` (reserved).
 pub const KEY_WORDS: &str = include_str!("key_words");
 
+/// Far more than any valid name has.
+const NAME_PARTS_MAX: usize = 1_000;
+
 /// Quotes an identifier, unless it is plain lower case and either not a keyword or an unreserved one.
 pub fn quote_identifier(name: &str) -> String {
     static KEYWORDS_NEEDING_QUOTES: LazyLock<BTreeSet<&'static str>> = LazyLock::new(|| {
@@ -53,7 +56,7 @@ pub fn name_parts(text: &str) -> Option<Vec<(String, bool)>> {
                 rest = &rest[end..];
             }
         }
-        if part.0.is_empty() {
+        if part.0.is_empty() || parts.len() == NAME_PARTS_MAX {
             return None;
         }
         parts.push(part);

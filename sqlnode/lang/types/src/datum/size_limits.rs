@@ -10,7 +10,30 @@ use crate::error::{Result, SqlError, SqlState};
 /// Maximum size of one value, counting shared parts each time they occur.
 pub(crate) const VALUE_BYTES_MAX: usize = 64 << 20;
 
+/// Work on a smaller value needs no checkpoints.
+pub(super) const UNCHECKED_BYTES_MAX: usize = 16 << 10;
+
+/// Rejects a result that is too large for a value or for the statement's memory, before it is allocated.
+pub(crate) fn check_result_size(bytes: usize) -> Result<()> {
+    if bytes > VALUE_BYTES_MAX {
+        return Err(too_large_error());
+    }
+    rockpool_budget::make_room(bytes);
+    Ok(())
+}
+
 impl Value {
+    /// Returns the size of a shallow copy, if that is known without a traversal.
+    #[inline]
+    pub(crate) fn copy_bytes(&self) -> usize {
+        match self {
+            Value::Text(text) => text.len(),
+            Value::Bytea(bytes) => bytes.len(),
+            Value::Array(array) => size_of_val(array.values.as_slice()),
+            _ => 0,
+        }
+    }
+
     /// Returns the value unchanged, or fails with SQLSTATE `54000` if it is too large or `54001` if it is nested too
     /// deeply.
     #[inline]
@@ -31,7 +54,13 @@ pub(crate) struct SizeCounter(usize);
 impl SizeCounter {
     pub(crate) fn add(&mut self, bytes: usize) -> Result<()> {
         self.0 = self.0.saturating_add(bytes);
-        if self.0 > VALUE_BYTES_MAX { Err(too_large_error()) } else { Ok(()) }
+        if self.0 > VALUE_BYTES_MAX {
+            return Err(too_large_error());
+        }
+        if self.0 > UNCHECKED_BYTES_MAX {
+            rockpool_budget::checkpoint();
+        }
+        Ok(())
     }
 
     /// Counts an element's size and returns the element.

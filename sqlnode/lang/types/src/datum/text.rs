@@ -141,7 +141,10 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
         Type::Array(element) => Value::Array(Arc::new(parse_array(text, element, context)?)),
         Type::Int2vector | Type::Oidvector => {
             let element = ty.element().unwrap_or(&Type::Int2);
-            let values = trimmed.split_ascii_whitespace().map(|word| decode_text(word, element, context));
+            let values = trimmed.split_ascii_whitespace().map(|word| {
+                rockpool_budget::checkpoint();
+                decode_text(word, element, context)
+            });
             Value::vector(element.clone(), values.collect::<Result<_>>()?)
         }
         Type::NodeTree => {
@@ -311,6 +314,7 @@ fn parse_reg_oid(text: &str, state: SqlState, what: &str, find: impl Fn(&str) ->
 
 /// Formats a value in text format. NULL has no text form and gives an empty string.
 pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> String {
+    rockpool_budget::make_room(value.copy_bytes());
     match value {
         Value::Null => String::new(),
         _ if ty.kind().is_some() => print_derived(value, ty, context),
@@ -340,7 +344,10 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
         Value::Bytea(bytes) if *ty == Type::Tsvector => vector::print(bytes),
         Value::Bytea(bytes) if *ty == Type::Tsquery => query::print(bytes),
         Value::Bytea(bytes) if context.catalog.setting("bytea_output") == Some("escape") => print_escaped_bytes(bytes),
-        Value::Bytea(bytes) => format!("\\x{}", hex::encode(bytes)),
+        Value::Bytea(bytes) => {
+            rockpool_budget::make_room(bytes.len() * 4);
+            format!("\\x{}", hex::encode(bytes))
+        }
         Value::Uuid(value) => value.hyphenated().to_string(),
         Value::Timestamptz(value) => DateStyle::of(context).print_timestamp(*value, Some(context.time_zone)),
         Value::Timestamp(value) => DateStyle::of(context).print_timestamp(*value, None),
@@ -350,7 +357,10 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
         Value::Jsonb(value) => value.to_string(),
         Value::Oid(oid) => print_oid(*oid, ty, context),
         Value::Array(array) if matches!(ty, Type::Int2vector | Type::Oidvector) => {
-            let words = array.values.iter().map(|value| encode_text(value, &array.element, context));
+            let words = array.values.iter().map(|value| {
+                rockpool_budget::checkpoint();
+                encode_text(value, &array.element, context)
+            });
             words.collect::<Vec<_>>().join(" ")
         }
         Value::Array(array) => print_array(array, context),
@@ -375,6 +385,7 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
 }
 
 fn print_escaped_bytes(bytes: &[u8]) -> String {
+    rockpool_budget::make_room(bytes.len() * 4);
     bytes.iter().fold(String::new(), |mut out, &byte| {
         let _ = match byte {
             b'\\' => write!(out, "\\\\"),

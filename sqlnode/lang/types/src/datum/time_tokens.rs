@@ -92,7 +92,9 @@ pub(super) fn tokenize(text: &str) -> ParseResult<Vec<Token>> {
     let lower = text.to_ascii_lowercase();
     let mut rest = lower.as_str();
     let mut tokens = Vec::new();
-    while let Some(first) = rest.bytes().next() {
+    while let Some(first) = rest.bytes().next()
+        && tokens.len() <= TOKENS_MAX
+    {
         let byte = |at: usize| rest.as_bytes().get(at).copied().unwrap_or(0);
         let digits = count_leading_bytes(rest, digit);
         let (kind, length) = match first {
@@ -192,7 +194,7 @@ pub(super) fn fraction_to_micros(fraction: f64) -> i64 {
 /// Parses `HH:MM`, `HH:MM:SS[.ffffff]` or `MM:SS.ffffff` into hours and the remaining microseconds.
 pub(super) fn parse_clock(text: &str) -> ParseResult<(i64, i64)> {
     let (body, fraction) = split_fraction(text)?;
-    let parts = body.split(':').map(parse_digits).collect::<ParseResult<Vec<i64>>>()?;
+    let parts = body.split(':').take(4).map(parse_digits).collect::<ParseResult<Vec<i64>>>()?;
     let (hours, minutes, seconds) = match parts[..] {
         [minutes, seconds] if body.len() < text.len() => (0, minutes, seconds),
         [hours, minutes] => (hours, minutes, 0),

@@ -62,7 +62,7 @@ pub(crate) fn parse_posix_offset(text: &str) -> Option<i32> {
         b'+' => (-1, &rest[1..]),
         _ => (-1, rest),
     };
-    let parts: Vec<&str> = clock.split(':').collect();
+    let parts: Vec<&str> = clock.split(':').take(4).collect();
     let plain = |part: &&str| !part.is_empty() && part.len() <= 3 && part.bytes().all(|byte| byte.is_ascii_digit());
     if parts.len() > 3 || !parts.iter().all(plain) {
         return None;

@@ -90,11 +90,13 @@ impl Array {
 
 impl Value {
     pub fn text(text: impl AsRef<str>) -> Value {
+        rockpool_budget::make_room(text.as_ref().len());
         Value::Text(Arc::from(text.as_ref()))
     }
 
     /// Creates a `bytea` value.
     pub fn bytes(bytes: impl AsRef<[u8]>) -> Value {
+        rockpool_budget::make_room(bytes.as_ref().len());
         Value::Bytea(Arc::from(bytes.as_ref()))
     }
 

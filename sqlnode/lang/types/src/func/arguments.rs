@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::entry::Call;
 use crate::context::EvalContext;
-use crate::datum::size_limits::SizeCounter;
+pub(super) use crate::datum::size_limits::check_result_size;
 use crate::datum::{Array, Interval, Json, Numeric, Type, Value, encode_text};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -111,11 +111,6 @@ pub(super) fn overflow_error(ty: &str) -> SqlError {
 
 pub(super) fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
-}
-
-/// Rejects an oversized result before it is allocated.
-pub(super) fn check_result_size(bytes: usize) -> Result<()> {
-    SizeCounter::default().add(bytes)
 }
 
 /// Joins strings with a separator, enforcing the size limit on values.

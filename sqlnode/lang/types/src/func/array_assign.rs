@@ -21,10 +21,10 @@ fn non_null_subscripts(value: &Value) -> Result<Vec<i64>> {
     Ok(list.values.iter().map(int_arg).collect())
 }
 
-/// Returns a copy of the array being assigned to, or an empty array if it is NULL.
-fn target_array(value: &Value, call: &Call<'_>) -> Array {
+/// Returns the array being assigned to, or an empty array if it is NULL.
+fn target_array(value: Value, call: &Call<'_>) -> Array {
     match value {
-        Value::Array(array) => array.as_ref().clone(),
+        Value::Array(array) => Arc::unwrap_or_clone(array),
         _ => Array::flat(call.result.element().unwrap_or(call.result).clone(), Vec::new()),
     }
 }
@@ -40,10 +40,8 @@ fn extend_to_cover(array: &mut Array, from: i64, to: i64) -> Result<()> {
     let wanted = usize::try_from(last_wanted - first + 1).unwrap_or(usize::MAX);
     check_result_size(wanted.saturating_mul(std::mem::size_of::<Value>()))?;
     let in_front = usize::try_from(lower - first).unwrap_or(0);
-    let mut values = vec![Value::Null; in_front];
-    values.append(&mut array.values);
-    values.resize(wanted, Value::Null);
-    array.values = values;
+    array.values.resize(wanted, Value::Null);
+    array.values.rotate_right(in_front);
     let first = i32::try_from(first).map_err(|_| subscript_error("array subscript out of range"))?;
     array.dimensions = vec![(wanted, first)];
     Ok(())
@@ -59,8 +57,8 @@ fn flat_index(array: &Array, offsets: &[i64]) -> Option<usize> {
     Some(at)
 }
 
-fn assign_element(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (mut array, at) = (target_array(&a[0], call), non_null_subscripts(&a[2])?);
+pub(super) fn assign_element(before: Value, a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (mut array, at) = (target_array(before, call), non_null_subscripts(&a[2])?);
     if array.dimensions.is_empty() && at.len() > 1 {
         // Assigning into an empty array creates a single element, with one dimension per subscript.
         let lower = |at: &i64| {
@@ -80,15 +78,15 @@ fn assign_element(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(Value::Array(Arc::new(array)))
 }
 
-fn assign_slice(a: &[Value], call: &Call<'_>) -> Result<Value> {
+pub(super) fn assign_slice(before: Value, a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (lowers, uppers) = (non_null_subscripts(&a[2])?, non_null_subscripts(&a[3])?);
-    let mut target = target_array(&a[0], call);
     if lowers.is_empty() || lowers.len() != uppers.len() {
         return Err(subscript_error("wrong number of array subscripts"));
     }
     if a[1].is_null() {
-        return Ok(a[0].clone());
+        return Ok(before);
     }
+    let mut target = target_array(before, call);
     let source = array_arg(&a[1]);
     if !target.dimensions.is_empty() && lowers.iter().zip(&uppers).any(|(lower, upper)| lower > upper) {
         return Err(subscript_error("upper bound cannot be less than lower bound"));
@@ -160,6 +158,12 @@ fn assign_slice(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 pub(super) const FUNCTIONS: &[Entry] = &[
-    Entry::scalar("array_assign", "anyarray anyelement int4[]", "anyarray", assign_element).non_strict(),
-    Entry::scalar("array_assign_slice", "anyarray anyarray int4[] int4[]", "anyarray", assign_slice).non_strict(),
+    Entry::scalar("array_assign", "anyarray anyelement int4[]", "anyarray", |a, call| {
+        assign_element(a[0].clone(), a, call)
+    })
+    .non_strict(),
+    Entry::scalar("array_assign_slice", "anyarray anyarray int4[] int4[]", "anyarray", |a, call| {
+        assign_slice(a[0].clone(), a, call)
+    })
+    .non_strict(),
 ];

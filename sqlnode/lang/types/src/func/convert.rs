@@ -10,6 +10,7 @@ use crate::error::Result;
 /// Converts a value to JSON. Numbers, Booleans, arrays and records map to their JSON counterparts, and other types to
 /// strings.
 pub(super) fn to_json(value: &Value, ty: &Type, context: &EvalContext<'_>) -> Result<Json> {
+    rockpool_budget::checkpoint();
     Ok(match value {
         Value::Null => Json::Null,
         Value::Bool(value) => Json::Bool(*value),

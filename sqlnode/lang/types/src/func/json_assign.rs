@@ -1,5 +1,7 @@
 //! Assignment to a part of a `jsonb` value, as in `UPDATE t SET doc['a'][0] = '1'`.
 
+use std::sync::Arc;
+
 use super::arguments::{array_arg, bool_arg, check_result_size, invalid_parameter_error, json_arg};
 use super::entry::{Call, Entry};
 use crate::datum::json::compare_object_keys;
@@ -44,7 +46,7 @@ fn enter<'a>(container: &'a mut Json, step: &str, missing: Json, added: &mut usi
 }
 
 /// Takes the document, the path, the new value, and whether a NULL document stands for an array.
-fn assign(a: &[Value], _: &Call<'_>) -> Result<Value> {
+pub(super) fn assign(before: Value, a: &[Value], _: &Call<'_>) -> Result<Value> {
     let steps = array_arg(&a[1]);
     let Some(path) = steps.values.iter().map(Value::as_str).collect::<Option<Vec<_>>>() else {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "jsonb subscript in assignment must not be null"));
@@ -52,15 +54,20 @@ fn assign(a: &[Value], _: &Call<'_>) -> Result<Value> {
     if path.len() > JSON_DEPTH_MAX {
         return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "too many jsonb subscripts"));
     }
-    let mut document = if a[0].is_null() { empty_container(bool_arg(&a[3])) } else { json_arg(&a[0]).clone() };
+    let mut document = match before {
+        Value::Jsonb(json) => Arc::unwrap_or_clone(json),
+        _ => empty_container(bool_arg(&a[3])),
+    };
     let (mut place, mut added) = (&mut document, 0);
     for (at, step) in path.iter().enumerate() {
         let missing = empty_container(path.get(at + 1).is_some_and(|next| next.parse::<i32>().is_ok()));
         place = enter(place, step, missing, &mut added)?;
     }
     *place = if a[2].is_null() { Json::Null } else { json_arg(&a[2]).clone() };
-    Value::json(document).bounded()
+    Ok(Value::json(document))
 }
 
-pub(super) const FUNCTIONS: &[Entry] =
-    &[Entry { strict: false, ..Entry::scalar("_jsonb_assign", "jsonb text[] jsonb bool", "jsonb", assign) }];
+pub(super) const FUNCTIONS: &[Entry] = &[Entry {
+    strict: false,
+    ..Entry::scalar("_jsonb_assign", "jsonb text[] jsonb bool", "jsonb", |a, call| assign(a[0].clone(), a, call))
+}];

@@ -193,8 +193,12 @@ fn populate(base: &Value, json: RawJson<'_>, ty: &Type, call: &Call<'_>) -> Resu
         _ => return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "first argument must be a row type")),
     };
     let members = json.members().ok_or_else(|| wrong_type_error("cannot call populate_composite on", json))?;
-    let members =
-        members.map(|(key, value)| Ok((key.unquoted()?.to_string(), value))).collect::<Result<BTreeMap<_, _>>>()?;
+    let members = members
+        .map(|(key, value)| {
+            call.context.check_cancel()?;
+            Ok((key.unquoted()?.to_string(), value))
+        })
+        .collect::<Result<BTreeMap<_, _>>>()?;
     let mut size = SizeCounter::default();
     for at in 0..record.len() {
         let Some(&member) = members.get(&field_name(&record, at)) else { continue };

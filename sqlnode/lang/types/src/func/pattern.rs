@@ -40,6 +40,7 @@ fn like(subject: &str, pattern: &str, context: &EvalContext<'_>) -> Result<bool>
     if !pattern.bytes().any(|byte| matches!(byte, b'_' | b'\\')) {
         return Ok(has_parts_in_order(subject, pattern));
     }
+    rockpool_budget::make_room(pattern.len() * size_of::<LikeToken>() + subject.len() * size_of::<char>());
     let (steps, subject) = (parse_like(pattern), Vec::from_iter(subject.chars()));
     let (mut at, mut step) = (0, 0);
     let mut back: Option<(usize, usize)> = None;

@@ -28,6 +28,7 @@ pub(super) fn unrecognized_privilege_error(word: &str) -> SqlError {
 /// Splits a list such as `SELECT, INSERT WITH GRANT OPTION` into keywords, each with whether it asks for the option.
 fn parse_keywords<'a>(list: &str, known: &[&'a str]) -> Result<Vec<(&'a str, bool)>> {
     let keyword = |word: &str| {
+        rockpool_budget::checkpoint();
         let upper = word.trim().to_ascii_uppercase();
         let bare = upper.trim_end_matches(" WITH GRANT OPTION").trim_end_matches(" WITH ADMIN OPTION").trim_end();
         let found =

@@ -163,6 +163,16 @@ pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
     table
 });
 
+/// Any function may copy an argument. One that needs more memory than that makes room for it itself.
+#[inline]
+fn check_before_call(arguments: &[Value], context: &EvalContext<'_>) -> Result<()> {
+    context.check_cancel()?;
+    for argument in arguments {
+        rockpool_budget::make_room(argument.copy_bytes());
+    }
+    Ok(())
+}
+
 /// A function or operator overload, resolved for specific argument types.
 #[derive(Clone, Debug)]
 pub struct ResolvedFunction {
@@ -212,15 +222,28 @@ impl ResolvedFunction {
         match self.body {
             _ if self.routine.is_some() => Ok(self.call_routine(arguments, context)?.pop().unwrap_or(Value::Null)),
             Implementation::Scalar(body) => {
-                context.check_cancel()?;
+                check_before_call(arguments, context)?;
                 body(arguments, &self.call_context(context))?.bounded()
             }
             Implementation::CollatedScalar(body) => {
-                context.check_cancel()?;
+                check_before_call(arguments, context)?;
                 body(&arguments[1..], &self.collated_context(&arguments[0], context))?.bounded()
             }
             _ => Err(SqlError::internal(format!("{} is not a scalar function", self.name))),
         }
+    }
+
+    /// Like [`call`](Self::call), but an assignment to a subscript changes its first argument in place if that is not shared.
+    /// The caller checks the size of the result, once for a series of calls.
+    #[doc(hidden)]
+    pub fn call_in_place(&self, arguments: &mut [Value], context: &EvalContext<'_>) -> Result<Value> {
+        let assign = match (self.name, &self.routine) {
+            ("array_assign", None) => array_assign::assign_element,
+            ("array_assign_slice", None) => array_assign::assign_slice,
+            ("_jsonb_assign", None) => super::json_assign::assign,
+            _ => return self.call(arguments, context),
+        };
+        assign(std::mem::replace(&mut arguments[0], Value::Null), arguments, &self.call_context(context))
     }
 
     /// Creates an aggregate's accumulator for a new group.

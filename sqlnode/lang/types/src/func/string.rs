@@ -225,8 +225,9 @@ fn unknown_encoding_error(name: &str) -> SqlError {
 fn encode(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let data = bytes_arg(&a[0]);
     Ok(Value::text(match text_arg(&a[1]).to_ascii_lowercase().as_str() {
-        "hex" => hex::encode(data),
+        "hex" => check_result_size(data.len() * 2).map(|()| hex::encode(data))?,
         "base64" => {
+            rockpool_budget::make_room(data.len() * 3);
             // Wrap at 76 characters per line, as MIME does.
             let whole = BASE64.encode(data);
             let lines: Vec<&str> =
@@ -234,6 +235,7 @@ fn encode(a: &[Value], _: &Call<'_>) -> Result<Value> {
             lines.join("\n") + if !data.is_empty() && data.len().is_multiple_of(57) { "\n" } else { "" }
         }
         "escape" => data.iter().fold(String::new(), |mut out, byte| {
+            rockpool_budget::checkpoint();
             match byte {
                 b'\\' => out.push_str("\\\\"),
                 0 | 0x80.. => out.push_str(&format!("\\{byte:03o}")),
@@ -339,14 +341,15 @@ fn starts_with(a: &[Value], _: &Call<'_>) -> Result<Value> {
 fn concat_operator(a: &[Value], call: &Call<'_>) -> Result<Value> {
     // `||` casts a Boolean to text, which gives `true`, whereas its output format gives `t`.
     let spell = |i: usize| match &a[i] {
-        Value::Bool(value) => value.to_string(),
+        Value::Bool(value) => value.to_string().into(),
+        Value::Text(text) if call.types[i] == Type::Text => std::borrow::Cow::Borrowed(&**text),
         // Likewise, only the cast of an address always shows its prefix length.
-        value if call.types[i] == Type::Inet => encode_text(value, &Type::Cidr, &call.context.text()),
-        value => encode_text(value, &call.types[i], &call.context.text()),
+        value if call.types[i] == Type::Inet => encode_text(value, &Type::Cidr, &call.context.text()).into(),
+        value => encode_text(value, &call.types[i], &call.context.text()).into(),
     };
     let (left, right) = (spell(0), spell(1));
     check_result_size(left.len().saturating_add(right.len()))?;
-    Ok(Value::text(left + &right))
+    Ok(Value::text([left, right].concat()))
 }
 
 fn concat_bytea(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -407,6 +410,7 @@ fn parse_ident(a: &[Value], _: &Call<'_>) -> Result<Value> {
         if part.is_empty() {
             return Err(invalid());
         }
+        rockpool_budget::checkpoint();
         parts.push(Value::text(part));
         match after.trim_start().strip_prefix('.') {
             Some(next) => rest = next.trim_start(),

@@ -103,6 +103,7 @@ fn to_number(a: &[Value], call: &Call<'_>) -> Result<Value> {
         return Ok(Value::Null);
     }
     let template = parse_template(text_arg(&a[1]))?;
+    rockpool_budget::make_room(text_arg(&a[0]).len() * size_of::<char>());
     let input = text_arg(&a[0]).chars().collect();
     let mut reader = NumberParser { template: &template, input, at: 0, sign: None, number: String::new(), places: 0 };
     for item in &template.items {
