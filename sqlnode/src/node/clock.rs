@@ -106,7 +106,8 @@ async fn take_sample(context: &NodeContext, engine: &Engine, recorder: &mut Reco
     let is_doubted = context.clock.verdict().doubt.is_some_and(|doubt| doubt != Doubt::Outvoted)
         || clock.wall_ms.abs_diff(database.environment().wall_time().0 / 1_000) > TOLERANCE_MS;
     let records = engine.status().groups.iter().any(|it| it.role == Role::Leader && it.version >= Some(VERSION_8));
-    let changed = recorder.handle_sample(Sample { last_commit, clock, is_doubted, records }, &stored);
+    let hosts_ahead_ms = context.clock.with_judge(|judge, now| judge.majority_ahead_ms(now, clock));
+    let changed = recorder.handle_sample(Sample { last_commit, clock, hosts_ahead_ms, is_doubted, records }, &stored);
     engine.set_timestamp_lead(changed.as_ref().unwrap_or(&stored).lead_ms());
     let Some(timeline) = changed else { return Ok(()) };
     database.transaction(|tx| write_timeline(tx, &timeline)).await?;

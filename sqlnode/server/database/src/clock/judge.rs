@@ -91,6 +91,7 @@ pub struct ClockJudge {
     trusted_offset_ms: i64,
     probation: Option<Probation>,
     readings: BTreeMap<NodeId, (Time, i64)>,
+    majority: usize,
     poll: Poll,
 }
 
@@ -116,6 +117,7 @@ impl ClockJudge {
             trusted_offset_ms: if is_plausible { own } else { recorded },
             probation: record.and_then(|record| record.probation),
             readings: BTreeMap::new(),
+            majority: usize::MAX,
             poll: Poll::NotTaken,
         }
     }
@@ -128,10 +130,10 @@ impl ClockJudge {
     /// Checks the clock again. The driver calls it every few seconds, after asking the `others`.
     pub fn check(&mut self, now: Now, others: &[NodeId]) {
         self.readings.retain(|node, (at, _)| others.contains(node) && now.time.since_us(*at) < READING_LIFE_US);
-        let own = offset_ms(now);
-        let clocks: Vec<i64> = std::iter::once(own).chain(self.readings.values().map(|(_, offset)| *offset)).collect();
+        self.majority = others.len().div_ceil(2) + 1;
+        let (own, clocks) = (offset_ms(now), self.clocks(now));
         let support = |clock: i64| clocks.iter().filter(|other| agree(clock, **other)).count();
-        let has_majority = |clock: &i64| !others.is_empty() && 2 * support(*clock) > others.len() + 1;
+        let has_majority = |clock: &i64| !others.is_empty() && support(*clock) >= self.majority;
         if let Some(majority) = clocks.iter().copied().find(has_majority) {
             (self.poll, self.trusted_offset_ms, self.probation) = (Poll::Majority, majority, None);
         } else if support(own) < clocks.len() {
@@ -140,6 +142,19 @@ impl ClockJudge {
             self.poll = Poll::Silent;
             self.check_against_past(now);
         }
+    }
+
+    /// Returns this host's clock, followed by the other members'.
+    fn clocks(&self, now: Now) -> Vec<i64> {
+        std::iter::once(offset_ms(now)).chain(self.readings.values().map(|(_, offset)| *offset)).collect()
+    }
+
+    /// Returns how far a majority's clocks are ahead of `clock` at least, or behind it if negative.
+    pub fn majority_ahead_ms(&self, now: Now, clock: Now) -> i64 {
+        let (mut clocks, offset) = (self.clocks(now), offset_ms(clock));
+        let Some(spare) = clocks.len().checked_sub(self.majority) else { return 0 };
+        clocks.sort_unstable();
+        offset.max(clocks[spare]).min(clocks[self.majority - 1]).saturating_sub(offset)
     }
 
     fn check_against_past(&mut self, now: Now) {
@@ -225,6 +240,23 @@ mod tests {
             assert_eq!(check(&mut judge, at(0, own), others), expected, "{own} against {others:?}");
             judge.confirm(at(0, own));
             assert_eq!(judge.verdict(at(0, own)).doubt, expected.0.filter(|doubt| *doubt != Doubt::Leapt));
+        }
+    }
+
+    #[test]
+    fn only_a_majority_on_one_side_contradicts_a_clock() {
+        for (own, others, hours) in [
+            (101, &[][..], 1),
+            (98, &[], -2),
+            (101, &[100], 0),
+            (101, &[100, 99], 0),
+            (101, &[0, 0], 0),
+            (100, &[102, 103], 2),
+            (97, &[99, 0], -1),
+        ] {
+            let mut judge = restart(own);
+            check(&mut judge, at(0, own), others);
+            assert_eq!(judge.majority_ahead_ms(at(0, own), at(0, 100)), hours * HOUR_MS, "{own} and {others:?}");
         }
     }
 

@@ -17,6 +17,8 @@ pub struct Sample {
     pub last_commit: Timestamp,
     /// The clock that dates commits, read after `last_commit`.
     pub clock: Now,
+    /// How far most hosts' clocks are ahead of `clock`, which follows a step only after minutes.
+    pub hosts_ahead_ms: i64,
     pub is_doubted: bool,
     /// True if this node is the one to record.
     pub records: bool,
@@ -41,7 +43,12 @@ impl Recorder {
         let needed_ms = sample.last_commit.wall_ms().saturating_sub(sample.clock.wall_ms);
         let has_stepped = previous.is_none_or(|it| offset_ms(it.clock).abs_diff(offset_ms(sample.clock)) > STEP_MS);
         let is_newly_doubted = sample.is_doubted && !stored.current.is_doubted;
-        if has_stepped || is_newly_doubted || needed_ms > stored.lead_ms().saturating_add(STEP_MS) {
+        let (distance_ms, pending_ms) = (sample.hosts_ahead_ms.unsigned_abs(), stored.current.pending_step_ms);
+        // The two thresholds differ, so that jitter around one begins no periods.
+        let have_hosts_stepped = sample.hosts_ahead_ms.abs_diff(pending_ms.unwrap_or(0)) > STEP_MS
+            || (pending_ms.is_some() && distance_ms < STEP_MS / 2);
+        if has_stepped || have_hosts_stepped || is_newly_doubted || needed_ms > stored.lead_ms().saturating_add(STEP_MS)
+        {
             self.unrecorded.get_or_insert(previous.unwrap_or(sample).last_commit);
         }
         let mut timeline = stored.clone();
@@ -56,6 +63,7 @@ impl Recorder {
                 start_ms: sample.clock.wall_ms,
                 lead_ms,
                 is_doubted: sample.is_doubted,
+                pending_step_ms: (distance_ms > STEP_MS).then_some(sample.hosts_ahead_ms),
             });
         }
         timeline.current.is_doubted = sample.is_doubted;
@@ -84,6 +92,7 @@ mod tests {
         timeline: Timeline,
         commits: Vec<Timestamp>,
         writes: usize,
+        hosts_ahead_minutes: i64,
     }
 
     impl World {
@@ -99,6 +108,7 @@ mod tests {
                 let sample = Sample {
                     last_commit,
                     clock: Now { time: Time(elapsed_ms * 1_000), wall_ms },
+                    hosts_ahead_ms: self.hosts_ahead_minutes * MINUTE_MS as i64,
                     is_doubted,
                     records: true,
                 };
@@ -158,6 +168,38 @@ mod tests {
                 assert_eq!(world.refused(), Vec::from_iter(0..10), "{behind}");
             }
         }
+    }
+
+    #[test]
+    fn the_times_until_timestamps_follow_a_corrected_clock_are_refused() {
+        for ahead in [-YEAR_MINUTES, -3, -1, 1, 3, YEAR_MINUTES] {
+            let mut world = World::default();
+            for (ahead, hosts_ahead_minutes) in [(ahead, 0), (ahead, -ahead), (0, 0), (0, 0)] {
+                world.hosts_ahead_minutes = hosts_ahead_minutes;
+                world.run(false, ahead, false);
+            }
+            let World { timeline, commits, .. } = &world;
+            for (minute, commit) in commits.iter().enumerate().skip(5) {
+                let wall_ms = START_MS + minute as u64 * MINUTE_MS;
+                let is_exact = |at: Timestamp| commits.partition_point(|it| *it <= at) == minute + 1;
+                assert!(timeline.resolve(wall_ms).map_or(minute <= 10, is_exact), "{minute}: {timeline:?}");
+                assert!(timeline.candidates(wall_ms).into_iter().any(is_exact), "{minute}: {timeline:?}");
+                assert_eq!(timeline.time_of(*commit), wall_ms);
+            }
+        }
+    }
+
+    #[test]
+    fn after_many_steps_old_times_stay_refused_and_still_age() {
+        let mut world = World::default();
+        for run in 0..100 {
+            world.hosts_ahead_minutes = run % 2;
+            world.run(false, 0, false);
+        }
+        let refused = world.refused();
+        assert!((0..500).filter(|minute| minute % 10 >= 5).all(|minute| refused.contains(&minute)));
+        assert!(!refused.contains(&492));
+        assert!(world.timeline.certainly_before(START_MS + 20 * MINUTE_MS) >= world.commits[20]);
     }
 
     #[test]

@@ -17,6 +17,10 @@ use super::judge::TOLERANCE_MS;
 
 /// The number of past periods, beyond which the oldest are merged or dropped.
 const PAST_PERIODS_MAX: usize = 32;
+/// How long the engine waits before it follows a step of the clock.
+const STEP_FOLLOWED_MS: u64 = 300_000;
+/// How long the leader may take to notice a step of the other members' clocks.
+const STEP_NOTICED_MS: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Period {
@@ -25,6 +29,9 @@ pub(super) struct Period {
     pub(super) start_ms: u64,
     pub(super) lead_ms: u64,
     pub(super) is_doubted: bool,
+    /// A step of the hosts' clocks that timestamps have not followed. Either may be right, so no time resolves here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pending_step_ms: Option<i64>,
 }
 
 impl Period {
@@ -35,6 +42,18 @@ impl Period {
 
     fn time_of(&self, timestamp: Timestamp) -> u64 {
         timestamp.wall_ms().saturating_sub(self.lead_ms)
+    }
+
+    /// Converts a time of the period to what the hosts' clocks showed.
+    fn shown_ms(&self, wall_ms: u64) -> u64 {
+        wall_ms.saturating_add_signed(self.pending_step_ms.unwrap_or(0))
+    }
+
+    /// Returns true if the hosts' clocks may have shown a time while their step was pending.
+    fn may_repeat(&self, wall_ms: u64) -> bool {
+        let from_ms = self.shown_ms(self.start_ms);
+        let shown = from_ms.saturating_sub(STEP_NOTICED_MS)..=from_ms.saturating_add(STEP_FOLLOWED_MS);
+        self.pending_step_ms.is_some() && shown.contains(&wall_ms)
     }
 }
 
@@ -64,20 +83,24 @@ impl Timeline {
     /// Returns the time that the clock showed at a commit.
     pub fn time_of(&self, timestamp: Timestamp) -> u64 {
         let period = self.past.iter().chain([&self.current]).rfind(|period| period.after < timestamp.0);
-        period.map_or(timestamp.wall_ms(), |period| period.time_of(timestamp))
+        period.map_or(timestamp.wall_ms(), |period| period.shown_ms(period.time_of(timestamp)))
     }
 
     /// Returns the timestamp that includes exactly the commits up to the end of a millisecond, or `None` if a wrong
     /// clock has made that unknown.
     pub fn resolve(&self, wall_ms: u64) -> Option<Timestamp> {
         let spans = self.spans();
+        let is_certain = |span: &Span| {
+            let mut later = spans.iter().filter(|it| it.period.after >= span.period.after);
+            span.is_sound && span.period.pending_step_ms.is_none() && !later.any(|it| it.period.may_repeat(wall_ms))
+        };
         let mut covering =
             spans.iter().filter(|it| !it.is_disproved && (it.period.start_ms..=it.end_ms).contains(&wall_ms));
         if let Some(span) = covering.next() {
-            return (span.is_sound && covering.next().is_none()).then(|| span.period.timestamp_at(wall_ms));
+            return (is_certain(span) && covering.next().is_none()).then(|| span.period.timestamp_at(wall_ms));
         }
         // Between two periods the cluster was idle or down, if both clocks were right.
-        let is_right = |span: &Span| span.is_sound && !span.period.is_doubted;
+        let is_right = |span: &Span| is_certain(span) && !span.period.is_doubted;
         let (before, after) = spans.iter().zip(&spans[1..]).find(|(before, after)| {
             is_right(before) && is_right(after) && (before.end_ms..after.period.start_ms).contains(&wall_ms)
         })?;
@@ -102,8 +125,12 @@ impl Timeline {
     /// Returns the timestamps that a time stood for by each clock that has shown it, or else those around it.
     pub fn candidates(&self, wall_ms: u64) -> Vec<Timestamp> {
         let spans = self.spans();
-        let covering = spans.iter().filter(|it| (it.period.start_ms..=it.end_ms).contains(&wall_ms));
-        let found: Vec<_> = covering.map(|span| span.period.timestamp_at(wall_ms)).collect();
+        let candidate = |Span { period, end_ms, last_commit, .. }: &Span| {
+            let unstepped_ms = wall_ms.saturating_add_signed(period.pending_step_ms.unwrap_or(0).saturating_neg());
+            let covered = [unstepped_ms, wall_ms].into_iter().find(|ms| (period.start_ms..=*end_ms).contains(ms));
+            covered.map(|ms| period.timestamp_at(ms).min(*last_commit))
+        };
+        let found: Vec<_> = spans.iter().filter_map(candidate).collect();
         if !found.is_empty() {
             return found;
         }
@@ -125,7 +152,12 @@ impl Timeline {
                 let kind = |it: &Span| (it.period.lead_ms, it.period.is_doubted, it.is_sound);
                 kind(before) == kind(span) && before.end_ms <= span.period.start_ms
             };
-            let merged = (1..self.past.len()).find(continues_previous);
+            let has_step = |at: usize| spans[at - 1..=at].iter().any(|it| it.period.pending_step_ms.is_some());
+            let merged = (1..self.past.len()).filter(continues_previous).min_by_key(|at| has_step(*at));
+            // The times of both are then refused, but their backups still age.
+            if let Some(at) = merged.filter(|at| has_step(*at)) {
+                self.past[at - 1].pending_step_ms.get_or_insert(0);
+            }
             self.past.remove(merged.unwrap_or(0));
         }
     }

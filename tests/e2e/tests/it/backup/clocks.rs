@@ -11,9 +11,14 @@ use std::path::Path;
 const NOTES: &str = "SELECT string_agg(note, ' ' ORDER BY note) FROM notes";
 
 fn start_ahead(root: &Path, node: &mut Node, days: i32) -> Result<()> {
+    start_shifted(root, node, days * 86_400)
+}
+
+/// Creating the file `corrected` sets the clock right.
+fn start_shifted(root: &Path, node: &mut Node, seconds: i32) -> Result<()> {
     let mut command = node.start_command()?;
     command.env("LD_PRELOAD", preload::build(root, "clock", include_str!("shifted_clock.c"))?);
-    command.env("CLOCK_AHEAD_DAYS", days.to_string());
+    command.env("CLOCK_AHEAD_SECONDS", seconds.to_string()).env("CLOCK_CORRECTED", root.join("corrected"));
     node.process = Some(Process::start("node", command, &node.log, false)?);
     Ok(())
 }
@@ -109,6 +114,31 @@ async fn a_wrong_clock_that_is_believed_costs_no_backup_and_makes_no_time_wrong(
         }
         assert!(fulls.iter().all(|full| full.exists()), "backups have expired");
         expect(root, &format!("restore --from to --data before --at {before}"), code, text)?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_small_step_of_a_running_clock_makes_no_time_wrong_and_no_backup_overdue() -> Result<()> {
+    for seconds in [-50, 3] {
+        let folder = tempfile::tempdir()?;
+        let (root, mut node) = (folder.path(), Node::new(&folder.path().join("node"))?);
+        start_shifted(root, &mut node, seconds)?;
+        node.wait_ready()?;
+        let schedule = format!("backup schedule --data node --to {}/to --unencrypted --every 1s", root.display());
+        expect(root, &schedule, 0, "are scheduled")?;
+        execute(&node, "CREATE TABLE notes (note text)").await?;
+        std::fs::write(root.join("corrected"), "")?;
+
+        wait_for_increments(&node)?;
+        execute(&node, "INSERT INTO notes VALUES ('a')").await?;
+        let time = true_time(&node).await?;
+        execute(&node, "INSERT INTO notes VALUES ('b')").await?;
+        wait_for_increments(&node)?;
+        let past = execute(&node, &format!("{NOTES} AS OF SYSTEM TIME '{time}'")).await;
+        assert!(format!("{past:?}").contains("clock was wrong"), "{seconds}: {past:?}");
+        expect(root, &format!("restore --from to --data copy --at {time}"), 3, "clock was wrong")?;
+        expect(root, "backup status --data node", 0, "restorable")?;
     }
     Ok(())
 }
