@@ -32,6 +32,7 @@ test("markup is parsed, and what only looks like it stays text", () => {
     ["# 1 <b>a</b> &amp; snake_case_name awww.cute :constructor:"],
     ["***a*** **b *c*** (*it's so*), _d_!", "strong{em{a}} strong{b em{c}} (em{it's so}), em{d}!"],
     ["~~10~~ **18:30** 这是**重点**啊", "s{10} strong{18:30} 这是strong{重点}啊"],
+    ["I *am* a fan, 5 *very* big ones", "I em{am} a fan, 5 em{very} big ones"],
     ["pa||ss||word", "paspoiler{||ss||}word"],
     ["+"],
     ["1."],
@@ -44,6 +45,7 @@ test("markup is parsed, and what only looks like it stays text", () => {
 });
 
 const AS_TYPED = [
+  ...["5 *x + y* 3", "2 **3** 4", "a *b + c* d", "2 *pi* r", "x **2 + y** 2", "(a + b) *n* (c + d)"],
   ...["24. December\n31. December", "007) Bond", "- 5 degrees", "- 5\n+ 3", "+ 44 7700", ">5 people", "> 5", "> -$5"],
   ...["2 *3 + 4* 5", "rm *.txt *.*", "* * * * *", "http://192.168.001.010:80/a/../b", "https://Example.org:443?a=1"],
   ...String.raw`2*3*4 2**3**4 长*宽*高 1:100:3 :100: fe80::a:b:1 *100*1# *21* \\nas\photos\_new ¯\_(ツ)_/¯ C:\*a*\.b`.split(

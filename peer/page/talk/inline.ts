@@ -66,6 +66,10 @@ const NUMBER = new RegExp(
   "u",
 );
 
+/** A number, a variable or a bracket. Stars between two of them multiply. */
+const OPERAND_BEFORE = /(?:\p{N}|\)|(?<![\p{L}\p{M}'’])[a-z]) $/u;
+const OPERAND_AFTER = /^ (?:[-+]?\p{N}|\(|[a-z](?![\p{L}\p{M}'’]))/u;
+
 function withoutTrailingPunctuation(url: string) {
   const punctuation = url.includes("(") ? ".,;:!?'*_~" : ".,;:!?'*_~)]";
   let end = url.length;
@@ -168,9 +172,10 @@ function build(text: string, spans: Span[], from: number, to: number): Piece[] {
     const { start, end } = span;
     // In a script without spaces, a single `*` between two words multiplies them.
     const [before, after] = "mark" in span && span.mark.length === 1 ? SPACED : UNSPACED;
-    const isWhole =
-      before.test(text.slice(Math.max(from, start - BOUNDARY_CHARS), start)) &&
-      after.test(text.slice(end, Math.min(to, end + BOUNDARY_CHARS)));
+    const left = text.slice(Math.max(from, start - BOUNDARY_CHARS), start);
+    const right = text.slice(end, Math.min(to, end + BOUNDARY_CHARS));
+    const isProduct = text[start] === "*" && OPERAND_BEFORE.test(left) && OPERAND_AFTER.test(right);
+    const isWhole = before.test(left) && after.test(right) && !isProduct;
     if (!("mark" in span)) return isWhole ? [span.piece] : span.typed;
     const inside = isWhole && build(text, span.inside, start + span.mark.length, end - span.mark.length);
     if (!inside || !isProse(span.mark, inside)) return build(text, span.inside, start, end);
