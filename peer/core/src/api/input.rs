@@ -126,6 +126,9 @@ pub enum TransferCommand {
     Announce(Root),
     /// Do not seed this download when it ends, because it leaves files out.
     MarkPartial(DownloadId),
+    /// Write an empty entry if ending this offer now would mark an unrelated one as its next version.
+    #[doc(hidden)]
+    EndVersions(crate::EntryId),
 }
 
 /// A command of the speaker in a live broadcast. Each is answered with [`Reply::Done`](crate::Reply::Done).

@@ -262,6 +262,7 @@ impl<E: Clone + Display> Download<E> {
                 if self.record.state == RecordState::Finished {
                     self.record.reopen();
                 }
+                self.record.failure = Some(message);
                 let waiters = self.end_attempt(out);
                 out.answer(waiters, Err(error));
             }

@@ -169,7 +169,7 @@ fn download_is_not_finished_if_its_record_cannot_be_saved() {
     script.input(ManagerInput::Files(FileCommand::Complete(TRANSFER)));
     script.done(Outcome::Completed(Default::default()));
     assert_eq!(script.fail(), ["1: Driver(\"broken\")", "close"]);
-    assert_eq!(script.listed(), [(Status::Stopped, 2 * FILE_BYTES)]);
+    assert_eq!(script.listed(), [(Status::Failed, 2 * FILE_BYTES)]);
 }
 
 #[test]

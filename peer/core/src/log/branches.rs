@@ -50,6 +50,13 @@ impl MessageLog {
         EntryId { device: pin.device, counter: by.unwrap_or(pin.counter) }
     }
 
+    /// Returns the id of a pinned entry or of its replacement, if the log has either.
+    #[doc(hidden)]
+    pub fn find_pinned(&self, pin: EntryPin) -> Option<EntryId> {
+        let id = self.current_id(pin);
+        (id.counter != pin.counter || self.hash_of(id) == Some(EntryHash(pin.hash))).then_some(id)
+    }
+
     /// Returns the headers to send before a chain's entries from `first` on, in case the requester holds an abandoned
     /// branch. `None` means that no entries may be sent yet, since they could look like equivocation.
     pub(super) fn replacements_before(&self, device: DeviceId, first: u64) -> Option<Vec<Arc<StoredEntry>>> {
@@ -82,6 +89,7 @@ impl MessageLog {
             self.withdrawn.remove(&id);
             self.removal_claims.remove(&id);
             self.sealed.remove(&id);
+            self.old_offers.ids.remove(&id);
             self.missing_bodies.remove(&id);
             if let Some(retracted_by) = self.retractions.get_mut(&id) {
                 retracted_by.retain(|by| by.device != device);

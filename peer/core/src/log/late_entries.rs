@@ -45,7 +45,7 @@ pub(super) struct LateEntries {
     cutoffs: BTreeMap<DeviceId, Cutoff>,
     arrivals_ms: BTreeMap<EntryId, u64>,
     /// Whether the cluster is unreachable, so that a device may be revoked without our knowing.
-    is_detached: bool,
+    pub(super) is_detached: bool,
     revision: u64,
 }
 
@@ -160,6 +160,7 @@ impl MessageLog {
         }
         self.late.is_detached = !is_attached;
         if is_attached {
+            self.confirm_deletions();
             std::mem::take(&mut self.late.arrivals_ms)
                 .into_keys()
                 .for_each(|id| self.put_record(arrival_record(id, None)));
@@ -199,7 +200,7 @@ impl MessageLog {
         self.put_record(Record { table: Table::Kept, key: [CUTOFF_PREFIX, device.as_bytes()].concat(), value });
     }
 
-    /// Updates the effects that are not checked on use. Bodies that a late entry has deleted are requested again.
+    /// Updates the effects that are not checked on use. Bodies that a late entry has deleted are put back or requested.
     fn reapply_entries_of(&mut self, directory: &Directory, device: DeviceId) {
         self.late.revision += 1;
         let targets = self.retractions.iter().filter(|(_, by)| by.iter().any(|by| by.device == device));
@@ -207,8 +208,12 @@ impl MessageLog {
             self.strokes.mark_entry_changed(target);
             if self.is_retracted(directory, target) {
                 self.delete_body_and_edits(target);
-            } else if self.kind(target).is_some() && !self.has_body(target) {
-                self.missing_bodies.insert(target);
+            } else {
+                let deleted = self
+                    .amendments(target, Kind::Edit)
+                    .chain([target])
+                    .filter(|id| self.kind(*id).is_some() && !self.has_body(*id) && !self.is_retracted(directory, *id));
+                self.missing_bodies.extend(Vec::from_iter(deleted));
             }
         }
         let trusted = (1..=self.last_trusted_counter(device)).rev().map(|counter| EntryId { device, counter });
@@ -217,5 +222,6 @@ impl MessageLog {
             self.moderation.index_header(id, kind);
         }
         self.reindex_strokes(directory, device);
+        self.undo_deletions(directory);
     }
 }

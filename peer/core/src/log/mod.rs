@@ -36,6 +36,7 @@ mod epoch_keys;
 mod fork;
 mod late_entries;
 mod moderation;
+mod old_offers;
 mod own_chain;
 mod queries;
 mod quota;
@@ -47,6 +48,7 @@ mod reused_ids;
 mod rules;
 mod stroke_index;
 pub(crate) mod sync;
+mod undo;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -125,6 +127,8 @@ pub struct MessageLog {
     /// Departed device -> vouching entry -> the last entry that it declares genuine.
     vouched: BTreeMap<DeviceId, BTreeMap<EntryId, LastEntry>>,
     late: late_entries::LateEntries,
+    undo: undo::Undo,
+    old_offers: old_offers::OldOffers,
     references: references::References,
     offers: BTreeMap<EntryId, FileOffer>,
     conversation: ConversationIndex,
@@ -175,6 +179,8 @@ impl MessageLog {
             displaced: DisplacedQueue::load(pool, &*view),
             reused_ids: reused_ids::load(&*view),
             late: late_entries::LateEntries::load(&*view),
+            undo: undo::Undo::load(pool, &*view),
+            old_offers: old_offers::OldOffers::load(&*view),
             references: references::References::default(),
             sealed: BTreeMap::new(),
             retracted_by_vote: BTreeSet::new(),
@@ -337,7 +343,8 @@ impl MessageLog {
         if !self.contains(&entry) && self.is_abandoned(&entry) {
             return InsertOutcome::Known;
         }
-        let brings_body = !entry.is_dropped() && self.missing_bodies.contains(&id) && !self.is_expired(&entry, wall_ms);
+        let is_wanted = self.missing_bodies.contains(&id) || self.old_offers.ids.contains(&id);
+        let brings_body = !entry.is_dropped() && is_wanted && !self.is_expired(&self.unseal(entry.clone()), wall_ms);
         let chain = self.chains.entry(id.device).or_default();
         if id.counter <= chain.deleted_up_to() {
             return InsertOutcome::Known;
@@ -410,6 +417,7 @@ impl MessageLog {
         if !self.fits_quota(directory, &entry) {
             return InsertOutcome::Full;
         }
+        self.old_offers.ids.remove(&id);
         self.missing_bodies.remove(&id);
         self.track_if_key_missing(&entry);
         self.strokes.mark_entry_changed(id);
@@ -440,6 +448,9 @@ impl MessageLog {
         let is_retracted = (self.is_retracted(directory, entry.id) && !entry.kind.is_control_entry())
             || self.is_moderated(directory, entry.id, entry.kind);
         let is_unwanted = is_retracted || self.is_expired(&entry, wall_ms);
+        if is_unwanted && !is_retracted && entry.kind == Kind::FileOffer && entry.is_dropped() {
+            self.old_offers.ids.insert(entry.id);
+        }
         if is_unwanted {
             entry = entry.without_body();
         }
@@ -450,10 +461,12 @@ impl MessageLog {
         self.forget_resolved_fork(&entry);
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
+        self.undo.is_recording = self.late.is_detached && entry.id.device != self.me;
         self.drop_obsolete_bodies();
         if let Some(target) = self.retracted_by(directory, &entry) {
             self.delete_body_and_edits(target);
         }
+        self.undo.is_recording = false;
         entry
     }
 
@@ -572,6 +585,7 @@ impl MessageLog {
             self.offers.remove(&id);
             self.removal_claims.remove(&id);
             self.sealed.remove(&id);
+            self.old_offers.ids.remove(&id);
             self.missing_bodies.remove(&id);
         }
         self.strokes.remove_entry_range(EntryRange { device, first: 0, last: counter.saturating_sub(1) });
@@ -610,6 +624,7 @@ impl MessageLog {
     }
 
     fn drop_body(&mut self, id: EntryId) {
+        self.old_offers.ids.remove(&id);
         self.missing_bodies.remove(&id);
         let Some(chain) = self.chains.get_mut(&id.device) else { return };
         let Some(known) = chain.summary_at(id.counter).filter(|known| known.has_body && !known.kind.is_control_entry())
@@ -617,10 +632,12 @@ impl MessageLog {
             return;
         };
         self.offers.remove(&id);
-        let entry = self.disk.read_entry(id).map(|entry| entry.without_body());
+        let whole = self.disk.read_entry(id);
+        let entry = whole.as_ref().map(|entry| entry.without_body());
         let bytes = entry.as_ref().map_or(known.bytes, |entry| quota_cost(entry.wire_bytes()));
         chain.set_body_presence(id.counter, false, bytes);
-        if let Some(entry) = entry {
+        if let Some((whole, entry)) = whole.zip(entry) {
+            self.set_aside(&whole);
             self.disk.put_entry(Arc::new(entry));
         }
     }

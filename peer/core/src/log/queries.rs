@@ -93,13 +93,27 @@ impl MessageLog {
         Some((first, missing_bodies.next_back().map_or(first, |last| last.counter)))
     }
 
+    /// Like [`MessageLog::missing_body_range`], with the old offers that this neighbour was not asked for.
+    pub(crate) fn body_range_to_request(
+        &self,
+        neighbour: DeviceId,
+        device: DeviceId,
+        behind: u64,
+    ) -> Option<(u64, u64)> {
+        let mut old = self.old_offers.unanswered(neighbour, device, behind);
+        let (first, last) = self.missing_body_range(device, behind).unzip();
+        let ends = [first, last, old.next(), old.next_back()].into_iter().flatten();
+        ends.clone().min().zip(ends.max())
+    }
+
     /// Returns the devices that have entries with missing bodies.
     pub(crate) fn devices_missing_bodies(&self) -> impl Iterator<Item = DeviceId> {
-        let next = |last: &EntryId| {
-            let end = EntryId { counter: u64::MAX, ..*last };
-            self.missing_bodies.range((Bound::Excluded(end), Bound::Unbounded)).next().copied()
+        let first_after = |end: Bound<EntryId>| {
+            let sets = [&self.missing_bodies, &self.old_offers.ids].into_iter();
+            sets.filter_map(|ids| ids.range((end, Bound::Unbounded)).next().copied()).min()
         };
-        std::iter::successors(self.missing_bodies.first().copied(), next).map(|id| id.device)
+        let next = move |last: &EntryId| first_after(Bound::Excluded(EntryId { counter: u64::MAX, ..*last }));
+        std::iter::successors(first_after(Bound::Unbounded), next).map(|id| id.device)
     }
 
     /// Reads an entry, decrypted if the key is available.
@@ -133,6 +147,30 @@ impl MessageLog {
         self.retracted_by_vote.contains(&id)
             || self.retracting_devices(id).any(|device| directory.same_account(device, id.device))
             || self.is_deleted_by_moderator(directory, id)
+    }
+
+    /// Returns whether an entry was validly retracted by a vote, or by another device than its own.
+    #[doc(hidden)]
+    pub fn is_retracted_by_others(&self, directory: &Directory, id: EntryId) -> bool {
+        self.retracted_by_vote.contains(&id)
+            || self.retracting_devices(id).any(|by| by != id.device && self.may_retract(directory, by, id))
+    }
+
+    /// Returns the offer that a withdrawal of `offer` at this counter marks as its next version.
+    pub(crate) fn version_before(&self, offer: EntryId, withdrawal: u64) -> Option<EntryId> {
+        let earlier = (offer.counter.checked_add(1)?..withdrawal).rev().map(|counter| EntryId { counter, ..offer });
+        let is_withdrawal = |id: &EntryId| matches!(self.kind(*id), Some(Kind::FileWithdraw | Kind::Retract));
+        let next = earlier.take(limits::OFFERS_PER_DEVICE_MAX).find(|id| !is_withdrawal(id))?;
+        // A retracted whisper may be unreadable, so any that is not known to be a text can link two versions.
+        let is_whispered = |id: EntryId| {
+            self.kind(id) == Some(Kind::Whisper) && self.whisper_info(id).is_none_or(|it| it.files.is_some())
+        };
+        let is_same_kind = match (self.offer(offer), self.offer(next)) {
+            _ if is_whispered(offer) || is_whispered(next) => is_whispered(offer) && is_whispered(next),
+            (Some(old), Some(new)) => old.name == new.name,
+            _ => false,
+        };
+        is_same_kind.then_some(next)
     }
 
     /// Returns whether a file offer is no longer open: withdrawn, retracted, expired, or removed from the log by a

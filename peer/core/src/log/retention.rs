@@ -90,7 +90,12 @@ impl MessageLog {
                 kind => kind.is_some_and(Kind::is_user_content),
             };
             if expires {
+                let is_wanted = self.missing_bodies.contains(&next.id) || self.old_offers.ids.contains(&next.id);
                 self.delete_body_and_edits(next.id);
+                if is_wanted && self.kind(next.id) == Some(Kind::FileOffer) {
+                    self.old_offers.ids.insert(next.id);
+                }
+                self.take_set_aside(next.id);
             }
         }
         Some(wall_ms)

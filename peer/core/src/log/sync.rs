@@ -446,7 +446,7 @@ impl LogSync {
             }
             let lacks = |(device, neighbour): (&DeviceId, &mut NeighbourState)| {
                 let asked = neighbour.asked_bodies.entry(author).or_default();
-                let (first, last) = log.missing_body_range(author, *asked)?;
+                let (first, last) = log.body_range_to_request(*device, author, *asked)?;
                 let last = last.min(first.saturating_add(ENTRIES_PER_REQUEST));
                 let able = neighbour.has.get(&author).is_some_and(|has| *has >= first) && free_slots[device] > 0;
                 able.then(|| {

@@ -273,11 +273,25 @@ fn backdated_retraction_that_arrived_in_an_outage_is_undone() {
     let mut log = open_log(9, &disk);
     directory.put(member(1, Some(5_000)));
     log.update_late_entries(&directory, true);
-    assert_eq!(log.missing_body_range(said.id.device, 0), Some((1, 1)));
-    log.insert(&directory, said.clone(), 9_000);
+
     write_pending_batch(&mut log, &mut disk);
     let log = open_log(9, &disk);
     assert!(log.is_late(late.id) && !log.is_late(said.id) && !log.entry(said.id).unwrap().is_dropped());
+}
+
+#[test]
+fn text_that_was_retracted_in_an_outage_leaves_the_disk_when_the_cluster_answers() {
+    let (mut disk, directory) = (Memory::default(), directory(&[1]));
+    let (mut log, said) = (open_log(9, &disk), signed_entry(1, 1, None, 1_000, text("said")));
+    log.update_late_entries(&directory, false);
+    log.insert(&directory, said.clone(), 1_000);
+    log.insert(&directory, signed_entry(1, 2, Some(said.hash()), 1_001, Body::Retract(said.id)), 1_001);
+    for is_attached in [false, true] {
+        log.update_late_entries(&directory, is_attached);
+        write_pending_batch(&mut log, &mut disk);
+        assert!(log.entry(said.id).unwrap().is_dropped());
+        assert_eq!(open_log(9, &disk).take_set_aside(said.id).is_none(), is_attached);
+    }
 }
 
 #[test]

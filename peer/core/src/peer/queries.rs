@@ -10,7 +10,7 @@ use super::{Peer, Upload};
 use crate::api::delivery::Delivery;
 use crate::api::stored_messages::{Notice, NoticeReason};
 use crate::common::time::Time;
-use crate::entry::{Body, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
+use crate::entry::{Body, EntryId, FileOffer, OrderKey, StoredEntry};
 use crate::live::Broadcast;
 use crate::log::{Board, Ignore, Message, MessageLog};
 use crate::network::capabilities::Capabilities;
@@ -212,8 +212,8 @@ impl Peer {
         self.transfers.serves_offer(id)
     }
 
-    /// Returns the offer that directly replaced `offer`. A device publishes a new version as two consecutive entries:
-    /// the new offer, and the withdrawal of the old one.
+    /// Returns the offer that directly replaced `offer`. A device publishes a new version as consecutive entries:
+    /// the new offer, and the withdrawals of the old ones.
     pub fn next_version(&self, offer: EntryId) -> Option<EntryId> {
         let id = |counter| EntryId { counter, ..offer };
         let ends_it = |counter| {
@@ -228,18 +228,7 @@ impl Peer {
             return None;
         }
         let withdrawal = (offer.counter.checked_add(2)?..=self.log.have_of(offer.device)).find(|at| ends_it(*at))?;
-        let next = id(withdrawal - 1);
-        // A retracted whisper may be unreadable, so any that is not known to be a text can link two versions.
-        let is_whispered = |id: EntryId| {
-            self.log.kind(id) == Some(Kind::Whisper)
-                && self.log.whisper_info(id).is_none_or(|whisper| whisper.files.is_some())
-        };
-        let is_same_kind = match (self.log.offer(offer), self.log.offer(next)) {
-            _ if is_whispered(offer) || is_whispered(next) => is_whispered(offer) && is_whispered(next),
-            (Some(old), Some(new)) => old.name == new.name,
-            _ => false,
-        };
-        is_same_kind.then_some(next)
+        self.log.version_before(offer, withdrawal)
     }
 
     /// Returns the modification times of the items of served or downloading content, in nanoseconds since 1970 UTC.

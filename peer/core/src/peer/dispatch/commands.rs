@@ -84,13 +84,13 @@ impl Peer {
             Command::Withdraw(offer) => {
                 self.with_transfers(|transfers, ctx| transfers.withdraw(ctx, id, offer)).map(later)
             }
+
             Command::Unseed(root) => {
                 self.with_transfers(|transfers, ctx| transfers.seeding.stop_download(ctx, root));
                 Ok(Some(Reply::Done))
             }
             Command::Transfer(command) => {
-                self.with_transfers(|transfers, ctx| transfers.handle_command(ctx, command));
-                Ok(Some(Reply::Done))
+                self.with_transfers(|transfers, ctx| transfers.handle_command(ctx, id, command))
             }
             Command::Get { offer, journal } => {
                 let download = self.with_transfers(|transfers, ctx| transfers.start_download(ctx, offer, journal))?;

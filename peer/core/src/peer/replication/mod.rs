@@ -329,7 +329,9 @@ impl Replication {
         }
         let own = (id.device == ctx.log.local_device_id()).then(|| entry.clone());
         let is_replacement = !entry.replaces.is_empty();
-        match ctx.log.insert(ctx.directory, entry, ctx.sender.now.wall_ms) {
+        let outcome = ctx.log.insert(ctx.directory, entry, ctx.sender.now.wall_ms);
+        ctx.log.record_answer(from, id);
+        match outcome {
             InsertOutcome::Entries(entries) => {
                 ctx.sender.reports.reset_violations(from, Misbehaviour::BadSignature);
                 accepted.entries.extend(entries);

@@ -214,7 +214,12 @@ impl Transfers {
 
     // ---- Limits, times and receivers ---------------------------------------------------------------------------------
 
-    pub(super) fn handle_command(&mut self, ctx: &mut TransferContext<'_>, command: TransferCommand) {
+    pub(super) fn handle_command(
+        &mut self,
+        ctx: &mut TransferContext<'_>,
+        id: CommandId,
+        command: TransferCommand,
+    ) -> Result<Option<crate::Reply>, Refusal> {
         match command {
             TransferCommand::LimitRates { upload, download } => {
                 self.seeding.uploads.limit.set_rate(ctx.now, upload);
@@ -229,7 +234,17 @@ impl Transfers {
             TransferCommand::SetFileTimes(root, modified_ns) => self.store_file_times(root, 0, modified_ns),
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
             TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
+            TransferCommand::EndVersions(offer) => {
+                let would_link = ctx.log.version_before(offer, ctx.log.chain_length(ctx.me()) + 1).is_some();
+                if offer.device == ctx.me()
+                    && ctx.log.offer(offer).is_some()
+                    && (would_link || ctx.write_queue.has_drafts())
+                {
+                    return ctx.write_queue.push(Some(id), Body::Later).map(|()| None);
+                }
+            }
         }
+        Ok(Some(crate::Reply::Done))
     }
 
     /// Accepts times only from the device that a download or a relay is fetching this manifest from.
