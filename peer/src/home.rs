@@ -21,7 +21,7 @@
 //!     outboards/             hash trees of offered files
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
 //!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
-//!     followed.json          the offers whose changes go out unasked
+//!     following.json          the offers whose changes go out unasked
 //!     trash/                 files that were replaced or removed
 //!     daemon.lock            held by the process that has a pool open
 //!     daemon.sock            that process's local API (see `api`)

@@ -276,7 +276,7 @@ enum Command {
     /// Others download them from this device, or from each other. Symbolic links, unfinished
     /// downloads and this device's home folder are skipped with a warning. What a `.rockpoolignore` file names is left out.
     ///
-    /// If an offered file changes, the offer is replaced by a new version. While one is missing, the offer is paused.
+    /// While an offered file is missing or has other content, the offer is paused. New content needs another `send`.
     Send(send::SendArgs),
     /// Withdraw one of your offers
     ///

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rockpool_device::pool::{Call, Caller, FileRequest, transfers};
 use rockpool_peer_core::downloads::{Options, Replace};
+use rockpool_peer_core::names::sanitize_path;
 use rockpool_peer_core::{EntryId, Manifest};
 use rockpool_proto::limits;
 
@@ -74,9 +75,7 @@ impl PoolDaemon {
             let why = format!("{} offers are open: withdraw one first", limits::OFFERS_PER_DEVICE_MAX);
             return caller.answer(Err(ApiError::new(ErrorCode::Limit, why)));
         }
-        if (wanted.to.is_some() || !self.open.wants_following(&caller))
-            && let Err(error) = self.stop_following(paths, &caller)
-        {
+        if let Err(error) = self.stop_following(paths, &caller) {
             return caller.answer(Err(error));
         }
         let home = self.home.root().to_owned();
@@ -86,29 +85,15 @@ impl PoolDaemon {
         offers::spawn_offer_hashing(wanted, earlier, home, &self.storage, caller, self.loop_events.clone());
     }
 
-    /// Ends the following of all offers with a file at or below `paths`, since the user now means something else by them.
     fn stop_following(&mut self, paths: &[PathBuf], caller: &Caller) -> Result<(), ApiError> {
-        let resolve = |path: &PathBuf| rockpool_os::name::canonicalize(path).ok();
-        let paths = Vec::from_iter(paths.iter().filter_map(resolve).chain(paths.iter().cloned()));
-        let is_below = |file: &PathBuf| paths.iter().any(|path| file.starts_with(path));
-        let is_meant = |own: &OwnOffer| {
-            own.source
-                .files
-                .iter()
-                .flatten()
-                .any(|file| is_below(&file.path) || resolve(&file.path).as_ref().is_some_and(is_below))
-        };
-        self.pending_offers
-            .values_mut()
-            .filter(|it| it.is_followed)
-            .for_each(|pending| pending.is_followed = !is_meant(&pending.own));
-        for (id, own) in &self.storage.own_offers {
-            if self.open.is_followed(*id) && is_meant(own) {
-                self.open.set_followed(*id, false)?;
-                caller.event(Event::Warning {
-                    text: format!("your offer {:.12} has these files, and is no longer followed", own.root.to_string()),
-                });
-            }
+        let resolved = paths.iter().filter_map(|path| rockpool_os::name::canonicalize(path).ok());
+        let paths = Vec::from_iter(resolved.map(|path| path.to_string_lossy().into_owned()));
+        for following in self.pending_offers.values_mut().filter_map(|it| it.following.as_mut()) {
+            following.end_if_among(&paths);
+        }
+        for path in self.open.begin_sending(&paths, caller)? {
+            let text = format!("your earlier offer of {} is no longer followed", sanitize_path(path.as_bytes()));
+            caller.event(Event::Warning { text });
         }
         Ok(())
     }
@@ -125,20 +110,20 @@ impl PoolDaemon {
             caller.event(Event::Warning { text });
         }
         let root = content.manifest.root();
-        let is_followed = self.open.wants_following(&caller);
+        let following = self.open.wanted_following(&caller);
         if let Some(id) = self.open.offered_already(&caller, root, to) {
             // The earlier offer may have the same content from other paths, which must not be followed.
-            if content.is_relocated || is_followed {
+            if content.is_relocated || following.is_some() {
                 self.update_source(id, content.source);
             }
-            if let Err(error) = self.open.set_followed(id, is_followed) {
+            if let Some(Err(error)) = following.map(|it| self.open.follow(id, it)) {
                 return caller.answer(Err(error));
             }
             return caller.answer(transfers::offer_at(self.open.peer(), id, self.open.now_ms()).map(Reply::Offered));
         }
-        let replaces = content.replaces.filter(|id| self.replaceable_offer_name(*id).is_some());
+        let command = self.open.offer_command(&caller, content.manifest.clone(), to);
         let own = OwnOffer::new(content.manifest.into(), content.source);
-        self.publish_offer(PendingOffer { caller, own, replaces, is_followed }, to);
+        self.publish_offer(command, PendingOffer { caller, own, replaces: content.replaces, following });
     }
 }
 

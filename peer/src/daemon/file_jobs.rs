@@ -1,6 +1,7 @@
 //! The download manager's file jobs on the real file system. All of them block.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -109,7 +110,7 @@ fn open(
 /// Checks every item against the disk, hashing each file that could be complete.
 fn audit(files: Download, earlier: &[EarlierDownload], trash: &mut TrashBatch) -> Result<JobOutput, DiskError> {
     for (old, manifest) in replaced(earlier) {
-        files.make_room_among(&open(manifest.clone(), old)?, |position| old.placement.may_delete(position), trash)?;
+        files.make_room_among(&open(manifest.clone(), old)?, was_created_by(old), trash)?;
     }
     let states = (0..).zip(files.manifest().items()).map(|(position, _)| {
         Ok(match files.audit(position)? {
@@ -122,6 +123,15 @@ fn audit(files: Download, earlier: &[EarlierDownload], trash: &mut TrashBatch) -
     let reused = reuse(&files, &states, earlier)?;
     reused.groups.keys().for_each(|position| states[*position as usize] = FileState::Partial);
     Ok(JobOutput::Audited(Arc::new(files), states, reused))
+}
+
+/// Returns a test for whether a download has stored an item under this name. The user may have made a copy beside it.
+fn was_created_by(record: &DownloadRecord) -> impl Fn(u32, &OsStr) -> bool {
+    let locations = decode_locations(&record.placement);
+    move |position, name| {
+        let path = locations.get(position as usize).map(|it| it.path()).unwrap_or_default();
+        record.placement.may_delete(position) && path.file_name().is_none_or(|stored| stored == name)
+    }
 }
 
 /// Returns the replaced downloads whose folders exist.
@@ -190,12 +200,7 @@ fn complete(
     // The new files must be durable before any old one is removed.
     files.sync_folders()?;
     for (old, manifest) in replaced(earlier) {
-        files.replace_files_of(
-            &open(manifest.clone(), old)?,
-            |position| old.placement.may_delete(position),
-            prunes,
-            trash,
-        )?;
+        files.replace_files_of(&open(manifest.clone(), old)?, was_created_by(old), prunes, trash)?;
     }
     files.remove_skipped_partial_files();
     files.sync_folders()?;

@@ -1,6 +1,7 @@
 //! Keeps this device's offers in step with their files: pauses one whose files are missing or changed, and resumes it
 //! when they are back. Only a followed offer gets a new version instead.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -8,12 +9,12 @@ use std::time::Duration;
 
 use rockpool_device::pool::Caller;
 use rockpool_peer_core::names::sanitize_file_name;
-use rockpool_peer_core::{Command, EntryId, Input, Manifest, ReadFailure, Root, Ticket, TransferCommand};
+use rockpool_peer_core::{Command, EntryId, Input, ReadFailure, Root, Ticket, TransferCommand};
 use rockpool_proto::limits;
 use tokio::time::Instant;
 
 use super::pool_daemon::{PendingOffer, PoolDaemon};
-use super::source_check::{CheckedOffer, Checker, Finding};
+use super::source_check::{CheckedOffer, Checker, Finding, OfferToCheck};
 use super::storage::OwnOffer;
 use super::{LoopEvent, offers};
 use crate::files::{HashProgress, Source};
@@ -69,12 +70,24 @@ impl PoolDaemon {
         let (due, waiting): (Vec<_>, Vec<_>) = open.partition(|(_, own)| own.pace.allows(now));
         let due = due
             .into_iter()
-            .map(|(id, own)| (*id, own.manifest.clone(), own.source.clone(), own.changed.clone()))
+            .map(|(id, own)| OfferToCheck {
+                id: *id,
+                manifest: own.manifest.clone(),
+                source: own.source.clone(),
+                known: own.changed.clone(),
+                following: self.open.following(*id).cloned(),
+            })
             .collect();
         let waiting: Vec<_> = waiting.into_iter().map(|(id, own)| (*id, own.source.clone())).collect();
         let (progress, loop_events) = (Arc::<HashProgress>::default(), self.loop_events.clone());
         let (store, folder) = (self.storage.store.clone(), self.storage.sources.folder().clone());
-        let checker = Checker { store, folder, progress: progress.clone(), settle_time: self.storage.settle_time };
+        let checker = Checker {
+            home: self.home.root().to_owned(),
+            store,
+            folder,
+            progress: progress.clone(),
+            settle_time: self.storage.settle_time,
+        };
         let check = move || {
             let mut checked = checker.check_all(due);
             for (id, source) in waiting.into_iter().filter(|(_, source)| !source.is_unchanged()) {
@@ -100,24 +113,29 @@ impl PoolDaemon {
         self.open.input(Input::RangeRead(ticket, Err(failure)));
     }
 
-    pub(super) fn on_sources_checked(&mut self, results: Vec<CheckedOffer>) {
+    pub(super) fn on_sources_checked(&mut self, mut results: Vec<CheckedOffer>) {
         self.storage.check.take().into_iter().for_each(RunningCheck::stop);
         self.storage.follow_replaced_offers(self.open.peer());
+        let own_offers = &self.storage.own_offers;
+        results.retain(|it| own_offers.get(&it.id).is_some_and(|own| Arc::ptr_eq(&own.source, &it.checked)));
+        let is_intact = |it: &&CheckedOffer| matches!(it.finding, Finding::Unchanged | Finding::Restamped(_));
+        // Offers of equal content are served together, from files that still have it.
+        let intact = BTreeMap::from_iter(results.iter().filter(is_intact).map(|it| (own_offers[&it.id].root, it.id)));
+        let outdated = Vec::from_iter(results.iter().filter(|it| !is_intact(it)).map(|it| it.id));
         for CheckedOffer { id, checked, finding } in results {
-            let Some(own) = self.storage.own_offers.get(&id).filter(|own| Arc::ptr_eq(&own.source, &checked)) else {
-                continue;
-            };
+            let Some(own) = self.storage.own_offers.get(&id) else { continue };
             let (root, pace) = (own.root, own.pace);
             let Some(name) = self.replaceable_offer_name(id) else { continue };
             let offer = format!("your offer {name} ({:.12})", root.to_string());
             let finding = match finding {
-                Finding::Changed { changed, suspects, .. } if !self.open.is_followed(id) => {
+                Finding::Changed { changed, suspects, .. } if self.open.following(id).is_none() => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed = suspects);
                     let why = format!("{changed} changed");
-                    if self
-                        .open
-                        .set_offer_paused(root, Some(why.clone()))
-                        .is_none_or(|before| !before.ends_with(" changed"))
+                    if intact.contains_key(&root)
+                        || self
+                            .open
+                            .set_offer_paused(root, Some(why.clone()))
+                            .is_none_or(|before| !before.ends_with(" changed"))
                     {
                         self.open.warn(format!(
                             "{why}, and the new content is not shared. To update {offer}, send it again"
@@ -131,7 +149,12 @@ impl PoolDaemon {
                 other => other,
             };
             match finding {
+                Finding::Unchanged if intact[&root] == id && !self.storage.sources.is_served_from(root, &checked) => {
+                    self.storage.sources.share(root, checked);
+                    self.resume_offer(root, true);
+                }
                 Finding::Unchanged => self.resume_offer(root, false),
+                Finding::StillChanged | Finding::Unavailable(_) if intact.contains_key(&root) => {}
                 // Another offer of the same content may have ended the pause.
                 Finding::StillChanged => {
                     if let Some(why) = self.open.set_offer_paused(root, Some("its files changed".into())) {
@@ -149,13 +172,14 @@ impl PoolDaemon {
                 Finding::Changed { manifest, source, changed, .. } => {
                     let new = manifest.root().to_string();
                     self.open.warn(format!("{changed} changed, so {offer} has a new version: {new:.12}"));
-                    let to = self.open.peer().log().whisper_info(id).map(|whisper| whisper.to);
+                    let command = self.open.version_command(id, manifest.clone());
                     let own =
                         OwnOffer { pace: pace.after_version(Instant::now()), ..OwnOffer::new(manifest.into(), source) };
-                    self.publish_offer(
-                        PendingOffer { caller: Caller::nobody(), own, replaces: Some(id), is_followed: true },
-                        to,
-                    );
+                    let earlier =
+                        outdated.iter().copied().filter(|old| *old < id && self.have_same_paths_and_readers(*old, id));
+                    let (replaces, following) =
+                        ([id].into_iter().chain(earlier).collect(), self.open.following(id).cloned());
+                    self.publish_offer(command, PendingOffer { caller: Caller::nobody(), own, replaces, following });
                 }
             }
         }
@@ -165,19 +189,25 @@ impl PoolDaemon {
     pub(super) fn replaceable_offer_name(&self, id: EntryId) -> Option<String> {
         let (peer, root) = (self.open.peer(), self.storage.own_offers.get(&id)?.root);
         let is_ending = peer.log().is_withdrawn(peer.directory(), id)
-            || self.pending_offers.values().any(|pending| pending.replaces == Some(id));
+            || self.pending_offers.values().any(|pending| pending.replaces.contains(&id));
         let offer = peer.log().offer(id).filter(|offer| offer.manifest_root == root && !is_ending)?;
         Some(sanitize_file_name(offer.name.as_bytes()))
     }
 
-    /// Offers files. If they replace an offer, its withdrawal directly follows, which marks them as its new version.
-    pub(super) fn publish_offer(&mut self, pending: PendingOffer, to: Option<rockpool_peer_core::Recipient>) {
-        let (own, caller, replaces) = (&pending.own, &pending.caller, pending.replaces);
+    fn have_same_paths_and_readers(&self, one: EntryId, other: EntryId) -> bool {
+        let paths = |id| self.storage.own_offers.get(&id).map(|own| offers::top_paths(&own.manifest, &own.source));
+        let readers = |id| self.open.peer().log().whisper_info(id).map(|whisper| whisper.to);
+        readers(one) == readers(other) && paths(one) == paths(other)
+    }
+
+    /// Offers files. The withdrawals of the offers that they replace follow directly, which marks them as a new version.
+    pub(super) fn publish_offer(&mut self, command: Command, mut pending: PendingOffer) {
+        pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some());
         // Register the source before announcing the offer, since a request may arrive immediately.
-        self.storage.sources.share(own.root, own.source.clone());
-        let command = self.open.ask(self.open.offer_command(caller, Manifest::clone(&own.manifest), to));
+        self.storage.sources.share(pending.own.root, pending.own.source.clone());
+        let command = self.open.ask(command);
+        pending.replaces.iter().for_each(|old| self.open.submit(Command::Withdraw(*old), Caller::nobody()));
         self.pending_offers.insert(command, pending);
-        replaces.into_iter().for_each(|old| self.open.submit(Command::Withdraw(old), Caller::nobody()));
     }
 
     /// Serves an offer from files with the same content, but other paths or metadata.

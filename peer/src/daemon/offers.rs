@@ -48,8 +48,8 @@ pub(super) struct HashedOffer {
 pub(super) struct OfferContent {
     pub(super) manifest: Manifest,
     pub(super) source: Source,
-    /// This device's offer of the same paths, if its files have changed since.
-    pub(super) replaces: Option<EntryId>,
+    /// This device's offers of the same paths whose files have changed since, newest first.
+    pub(super) replaces: Vec<EntryId>,
     /// Whether this device offers the same content from files that have been moved or touched since.
     pub(super) is_relocated: bool,
     pub(super) warnings: Vec<String>,
@@ -72,11 +72,13 @@ pub(super) fn spawn_offer_hashing(
     let read = move || {
         let result = build_offer_content(&mut request, &home, &store, &folder, &progress, &totals).map(|content| {
             let tops = top_paths(&content.manifest, &content.source);
-            let outdated =
-                earlier.iter().find(|(_, manifest, old)| top_paths(manifest, old) == tops && !old.is_unchanged());
+            let outdated = earlier
+                .iter()
+                .rev()
+                .filter(|(_, manifest, old)| top_paths(manifest, old) == tops && !old.is_unchanged());
             let root = content.manifest.root();
             let is_relocated = earlier.iter().any(|(_, manifest, old)| manifest.root() == root && !old.is_unchanged());
-            OfferContent { replaces: outdated.map(|(id, ..)| *id), is_relocated, ..content }
+            OfferContent { replaces: outdated.map(|(id, ..)| *id).collect(), is_relocated, ..content }
         });
         let to = request.to;
         drop(totals); // Stop the progress events before the reply.
@@ -173,7 +175,7 @@ fn build_offer_content(
     if !source.is_unchanged() {
         return Err(ApiError::new(ErrorCode::Invalid, "a file changed or disappeared during hashing: try again"));
     }
-    Ok(OfferContent { source, replaces: None, is_relocated: false, warnings, manifest })
+    Ok(OfferContent { source, replaces: Vec::new(), is_relocated: false, warnings, manifest })
 }
 
 fn into_item_and_source(HashedFile { found, outboard, zero_bytes }: HashedFile) -> (Item, Option<SourceFile>) {
@@ -186,7 +188,7 @@ fn into_item_and_source(HashedFile { found, outboard, zero_bytes }: HashedFile) 
 }
 
 /// Returns the local paths of an offer's top-level items that hold files.
-fn top_paths<'a>(manifest: &Manifest, source: &'a Source) -> BTreeSet<&'a Path> {
+pub(super) fn top_paths<'a>(manifest: &Manifest, source: &'a Source) -> BTreeSet<&'a Path> {
     let files = manifest.items().iter().zip(&source.files);
     files.filter_map(|(item, file)| file.as_ref()?.path.ancestors().nth(item.path.len() - 1)).collect()
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rockpool_device::home::followed::Following;
 use rockpool_device::pool::{Caller, CloseReason, Downloads, LinkPath, OpenPool, Work, transfers};
 use rockpool_peer_core::downloads::ManagerInput;
 use rockpool_peer_core::{
@@ -54,15 +55,16 @@ pub(super) struct PoolDaemon {
 pub(super) struct PendingOffer {
     pub(super) caller: Caller,
     pub(super) own: OwnOffer,
-    /// The offer of which this is a new version.
-    pub(super) replaces: Option<EntryId>,
-    pub(super) is_followed: bool,
+    /// The offers of which this is a new version.
+    pub(super) replaces: Vec<EntryId>,
+    pub(super) following: Option<Following>,
 }
 
 impl PoolDaemon {
     pub(super) fn on_tick(&mut self) {
         self.storage.follow_replaced_offers(self.open.peer());
         self.storage.is_check_due = true;
+        self.open.end_retracted_followings();
         self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
         self.update_mirror();
         self.erase_trashed_offers();
@@ -131,6 +133,7 @@ impl PoolDaemon {
                             self.open.set_offer_paused(own.root, None);
                         }
                         self.storage.on_offer_withdrawn(self.open.peer(), id);
+                        self.open.end_retracted_followings();
                     }
                     self.downloads.offers_changed(&self.open);
                 }
@@ -174,15 +177,15 @@ impl PoolDaemon {
             Err(error) => error,
         };
         self.storage.forget_source(offer.own.root);
-        if offer.replaces.is_some() {
+        if !offer.replaces.is_empty() {
             self.open.warn(format!("the new version of an offer could not be made: {error}. Send its files again"));
         }
         offer.caller.answer(Err(error));
     }
 
-    fn on_offered(&mut self, id: EntryId, PendingOffer { caller, own, is_followed, .. }: PendingOffer) {
-        if let Err(error) = self.open.set_followed(id, is_followed) {
-            self.open.warn(format!("an offer is followed only until the pool is closed: {error}"));
+    fn on_offered(&mut self, id: EntryId, PendingOffer { caller, own, following, .. }: PendingOffer) {
+        if let Some(Err(error)) = following.map(|it| self.open.follow(id, it)) {
+            self.open.warn(format!("an offer is not followed: {error}"));
         }
         self.storage.follow_replaced_offers(self.open.peer());
         let (manifest, source) = (own.manifest.clone(), own.source.clone());

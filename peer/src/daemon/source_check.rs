@@ -1,17 +1,31 @@
 //! Compares the files of this device's offers with what was offered. Only content counts: a file with other metadata
 //! is hashed again. Everything here blocks.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use rockpool_device::home::followed::Following;
 use rockpool_peer_core::names::sanitize_path;
 use rockpool_peer_core::{EntryId, ItemKind, Manifest};
 
-use crate::files::{FileCheck, HashProgress, OutboardFolder, Source, SourceFile, WalkError, hash_file};
+use crate::files::{
+    FileCheck, Filter, HashProgress, OutboardFolder, Source, SourceFile, WalkError, hash_file, walk_filtered,
+};
 use crate::store::{RootRecord, Store};
 
 /// The positions and metadata of the files that must be hashed again.
 pub(super) type Suspects = Vec<(usize, FileCheck)>;
+
+pub(super) struct OfferToCheck {
+    pub(super) id: EntryId,
+    pub(super) manifest: Arc<Manifest>,
+    pub(super) source: Arc<Source>,
+    /// The files that are already known to have changed.
+    pub(super) known: Suspects,
+    pub(super) following: Option<Following>,
+}
 
 /// The result for an offer, with the source that was checked.
 pub(super) struct CheckedOffer {
@@ -39,6 +53,7 @@ pub(super) enum Finding {
 
 /// What checking needs besides the offer.
 pub(super) struct Checker {
+    pub(super) home: PathBuf,
     pub(super) store: Store,
     pub(super) folder: OutboardFolder,
     pub(super) progress: Arc<HashProgress>,
@@ -46,27 +61,39 @@ pub(super) struct Checker {
 }
 
 impl Checker {
-    /// Checks offers, each given with the files that are already known to have changed.
-    pub(super) fn check_all(&self, offers: Vec<(EntryId, Arc<Manifest>, Arc<Source>, Suspects)>) -> Vec<CheckedOffer> {
-        let offers = Vec::from_iter(offers.into_iter().map(|offer| (find_suspects(&offer.2), offer)));
-        if offers.iter().any(|(suspects, (.., known))| suspects.as_ref().is_ok_and(|it| !it.is_empty() && it != known))
+    pub(super) fn check_all(&self, offers: Vec<OfferToCheck>) -> Vec<CheckedOffer> {
+        let offers = Vec::from_iter(offers.into_iter().map(|offer| (find_suspects(&offer.source), offer)));
+        if offers.iter().any(|(suspects, offer)| suspects.as_ref().is_ok_and(|it| !it.is_empty() && *it != offer.known))
         {
             std::thread::sleep(self.settle_time);
         }
-        let results = offers.into_iter().map(|(suspects, (id, manifest, checked, known))| {
-            let finding = suspects.and_then(|suspects| match !known.is_empty() && suspects == known {
-                true => Ok(Finding::StillChanged),
-                false => self.hash_again(&manifest, &checked, &suspects),
+        let results = offers.into_iter().map(|(suspects, offer)| {
+            let finding = suspects.and_then(|suspects| match &offer.following {
+                _ if suspects.is_empty() => Ok(Finding::Unchanged),
+                _ if suspects == offer.known => Ok(Finding::StillChanged),
+                Some(following) if let Err(why) = self.check_consent(following, &offer.source, &suspects) => Err(why),
+                _ => self.hash_again(&offer.manifest, &offer.source, &suspects),
             });
-            CheckedOffer { id, checked, finding: finding.unwrap_or_else(Finding::Unavailable) }
+            CheckedOffer { id: offer.id, checked: offer.source, finding: finding.unwrap_or_else(Finding::Unavailable) }
         });
         results.collect()
     }
 
-    fn hash_again(&self, manifest: &Manifest, old: &Source, all: &[(usize, FileCheck)]) -> Result<Finding, String> {
-        if all.is_empty() {
-            return Ok(Finding::Unchanged);
+    /// Checks that the same `send` would still take these files, and from the same place.
+    fn check_consent(&self, following: &Following, source: &Source, suspects: &Suspects) -> Result<(), String> {
+        let paths = Vec::from_iter(following.paths.iter().map(PathBuf::from));
+        let mut filter = Filter::new(&following.exclude, following.gitignore).map_err(|error| error.to_string())?;
+        let walked = walk_filtered(&paths, &self.home, &mut filter, &self.progress.cancelled)
+            .map_err(|error| error.to_string())?;
+        let taken = BTreeSet::from_iter(walked.found.into_iter().map(|it| it.path));
+        let mut files = suspects.iter().filter_map(|(at, _)| source.files[*at].as_ref());
+        match files.find(|file| !rockpool_os::name::canonicalize(&file.path).is_ok_and(|it| taken.contains(&it))) {
+            Some(file) => Err(format!("{} is now ignored, unreadable or behind a link", shown(file))),
+            None => Ok(()),
         }
+    }
+
+    fn hash_again(&self, manifest: &Manifest, old: &Source, all: &[(usize, FileCheck)]) -> Result<Finding, String> {
         let suspects = all.iter().filter_map(|(at, check)| Some((*at, old.files[*at].as_ref()?, check)));
         if let Some((_, file, _)) = suspects.clone().find(|(_, file, before)| file.check() != **before) {
             return Err(format!("{} is being written", shown(file)));

@@ -88,7 +88,7 @@ const ACTS: &[(Act, usize)] = &[
     (Act::Talk(Talk::Vote), 1),
     (Act::Files(Files::Send), 10),
     (Act::Files(Files::SendWhisper), 3),
-    (Act::Files(Files::Follow), 1),
+    (Act::Files(Files::Follow), 4),
     (Act::Files(Files::Overwrite), 5),
     (Act::Files(Files::Resend), 6),
     (Act::Files(Files::Withdraw), 1),

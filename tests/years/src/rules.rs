@@ -171,6 +171,11 @@ impl Model {
             for (device, sight) in sights {
                 let copies = Vec::from_iter(sight.messages.iter().filter(|it| post_of(it) == Some(number)));
                 ensure!(copies.len() <= 1, "rule 5: d{device} shows message {number} twice");
+                let is_undone = post.files.is_none() && !post.is_rightly_ended && !may_misdate;
+                ensure!(
+                    !is_undone || !copies.is_empty() || !self.devices[*device].posts.contains(&number),
+                    "rule 1: a thief has erased message {number} on d{device}"
+                );
                 let view = match (&post.files, copies.first()) {
                     (None, Some(it)) if post.is_forged && !may_misdate && !it.from.author.contains('[') => {
                         bail!("rule 4: d{device} does not mark message {number}, which a revoked device wrote")

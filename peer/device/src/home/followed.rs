@@ -1,25 +1,42 @@
-//! The offers whose changes go out unasked. Backups leave the file out, since the user may have ended that since.
+//! The paths whose changes go out unasked. Backups leave the file out, since the user may have ended that since.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use rockpool_proto::PoolId;
+use serde::{Deserialize, Serialize};
 
 use super::Home;
 use crate::api::ApiError;
 
-const FILE_NAME: &str = "followed.json";
+const FILE_NAME: &str = "following.json";
 
-/// Offer ids by pool id.
-type Followed = BTreeMap<String, BTreeSet<String>>;
+/// What one `send --follow` has consented to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Following {
+    /// The paths that were sent, with all links resolved. Empty once following has ended.
+    pub paths: Vec<String>,
+    pub exclude: Vec<String>,
+    pub gitignore: bool,
+    /// The counters and hashes of the entries that have offered the files, oldest first.
+    pub(crate) versions: Vec<(u64, String)>,
+}
+
+/// By pool id.
+pub(crate) type Followings = BTreeMap<String, Vec<Following>>;
 
 impl Home {
-    pub(crate) fn followed_offers(&self, pool: PoolId) -> Result<BTreeSet<String>, ApiError> {
-        Ok(self.read_json::<Followed>(FILE_NAME)?.and_then(|mut all| all.remove(&pool.to_string())).unwrap_or_default())
+    pub(crate) fn followings(&self) -> Result<Followings, ApiError> {
+        Ok(self.read_json(FILE_NAME)?.unwrap_or_default())
     }
 
-    pub(crate) fn save_followed_offers(&self, pool: PoolId, offers: BTreeSet<String>) -> Result<(), ApiError> {
-        let mut all: Followed = self.read_json(FILE_NAME)?.unwrap_or_default();
-        all.insert(pool.to_string(), offers);
-        self.write_json(FILE_NAME, &all)
+    /// Returns the changed records.
+    pub(crate) fn change_followings(&self, change: impl FnOnce(&mut Followings)) -> Result<Followings, ApiError> {
+        let before = self.followings()?;
+        let mut all = before.clone();
+        change(&mut all);
+        if all != before {
+            self.write_json(FILE_NAME, &all)?;
+        }
+        Ok(all)
     }
 }

@@ -7,7 +7,8 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
-mod followed;
+#[doc(hidden)]
+pub mod followed;
 pub(crate) mod ignored;
 mod lan;
 mod mirrors;
@@ -189,6 +190,7 @@ impl Home {
         for gone in before.filter(|id| pools.iter().all(|known| known.pool_id != *id)) {
             if let Some(pool) = hex::decode(gone).ok().and_then(|id| PoolId::try_from(&id[..]).ok()) {
                 self.files.set_aside_files_of(pool);
+                self.change_followings(|all| drop(all.remove(&pool.to_string())))?;
             }
         }
         self.write_json("pools.json", &pools)

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rockpool_peer_core::{Command, EntryId, Recipient, Root};
+use rockpool_peer_core::{Command, EntryId, Recipient, Root, TransferCommand};
 use rockpool_proto::Epoch;
 use rockpool_trust::Action;
 
@@ -76,9 +76,11 @@ impl OpenPool {
             }
             Request::Retract { message } => match find_message(peer, &message) {
                 Ok(id) => {
-                    self.followed_versions(id)
-                        .into_iter()
-                        .for_each(|it| self.submit(Command::Retract(it), Caller::nobody()));
+                    for version in self.followed_versions(|it| it == id) {
+                        self.submit(Command::Transfer(TransferCommand::EndVersions(version)), Caller::nobody());
+                        self.submit(Command::Retract(version), Caller::nobody());
+                    }
+                    self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
                     self.submit(Command::Retract(id), caller)
                 }
                 Err(error) => refused(error),
@@ -233,8 +235,21 @@ impl OpenPool {
     }
 
     fn withdraw_offer(&mut self, offer: &str, caller: Caller) {
+        // The id that `send --follow` has printed stands for the newest version.
+        let (log, prefix) = (self.peer().log(), offer.to_ascii_lowercase());
+        let root_of = |id| log.offer(id).map(|it| it.manifest_root).or_else(|| log.whisper_info(id)?.files);
+        let is_meant = |id| !prefix.is_empty() && root_of(id).is_some_and(|it| it.to_string().starts_with(&prefix));
+        let mut newest = self.followed_versions(is_meant);
+        newest.retain(|id| !log.is_withdrawn(self.peer().directory(), *id));
         let root = match view::find_offer(&self.machine.peer, offer) {
             Ok((_, offer)) => offer.manifest_root,
+            Err(error)
+                if error.code == ErrorCode::NotFound
+                    && let [only] = newest[..]
+                    && let Some(root) = root_of(only) =>
+            {
+                root
+            }
             Err(error) => return caller.answer(Err(offer_versions::explain_replacement(self.peer(), offer, error))),
         };
         let (peer, me) = (&self.machine.peer, self.machine.peer.device_id());
@@ -244,7 +259,8 @@ impl OpenPool {
         });
         // Only an offer's own device can write a withdrawal, but any device of its account can retract it.
         let end = |(id, _): (EntryId, _)| if id.device == me { Command::Withdraw(id) } else { Command::Retract(id) };
-        let mut commands: Vec<Command> = own.into_iter().map(end).collect();
+        let mut commands: Vec<Command> =
+            own.into_iter().flat_map(|it| [Command::Transfer(TransferCommand::EndVersions(it.0)), end(it)]).collect();
         let Some(last) = commands.pop() else {
             let why = "it is somebody else's offer: only its author can withdraw it";
             return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));

@@ -178,11 +178,14 @@ impl Downloads {
     /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
     pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
         // The user's own download takes the record over. The copy stays until that has all the files.
-        let is_needed =
-            |it: &DownloadRecord| it.seedable().is_none() && open.offer_roots.values().any(|it| *it == root);
-        let is_mirrored = |mirror: &Mirror| {
-            self.manager.record(root).is_some_and(|it| mirror.contains(it) || (mirror.limit.is_some() && is_needed(it)))
+        let record = self.manager.record(root);
+        let is_needed = |mirror: &Mirror| {
+            mirror.limit.is_some()
+                && !mirror.evicted.contains(&root)
+                && record.is_none_or(|it| it.seedable().is_none())
+                && open.offer_roots.values().any(|it| *it == root)
         };
+        let is_mirrored = |mirror: &Mirror| record.is_some_and(|it| mirror.contains(it)) || is_needed(mirror);
         open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
     }
 
@@ -394,9 +397,11 @@ impl Downloads {
             }
         }
         let progress = |root| self.attempts.get(&root)?.progress.shown();
-        let rows = page
-            .into_iter()
-            .map(|row| download_views::listed(row, progress(row.root), self.manager.skipped(row.root).1));
+        let rows = page.into_iter().map(|row| {
+            let mut listed = download_views::listed(row, progress(row.root), self.manager.skipped(row.root).1);
+            listed.name.extend(row.record.offer.map(|id| open.peer().log().author_mark(open.peer().directory(), id)));
+            listed
+        });
         Ok(Reply::Downloads(rows.collect()))
     }
 
@@ -525,8 +530,14 @@ impl Downloads {
         self.manager.poll_output().or_else(|| self.follow_new_versions(open).then(|| self.manager.poll_output())?)
     }
 
-    fn answer(&mut self, open: &OpenPool, request: RequestId, answer: Result<Answer, ApiError>) {
+    fn answer(&mut self, open: &mut OpenPool, request: RequestId, answer: Result<Answer, ApiError>) {
         let (then, Some(caller)) = (self.manifest_uses.remove(&request), self.callers.remove(&request)) else { return };
+        if let Err(error) = &answer
+            && error.code == ErrorCode::Disk
+            && caller.is_nobody()
+        {
+            open.warn(format!("an automatic download has failed: {}", error.message));
+        }
         if let Ok(Answer::Downloaded { manifest, .. }) = &answer
             && let Some(attempt) = self.attempts.get_mut(&manifest.root()).filter(|_| !caller.is_nobody())
         {

@@ -1,69 +1,140 @@
 //! Which of this device's offers may get a new version without another `send`.
 //!
 //! Sending gives consent to the bytes that were sent. Only `send --follow` extends it to what those files hold later.
+//! A path is followed for one offer at most, in whichever pool.
 
-use std::collections::BTreeSet;
+use std::path::Path;
 
-use rockpool_peer_core::{EntryId, Root};
+use rockpool_peer_core::{Command, EntryId, Peer, TransferCommand};
 use rockpool_proto::PoolId;
+use rockpool_trust::EntryPin;
 
 use super::caller::{Caller, RequestHandle};
-use super::offer_versions::later_versions;
 use super::open::OpenPool;
-use crate::api::ApiError;
+use crate::api::{ApiError, CaptionedOffer};
 use crate::home::Home;
+use crate::home::followed::{Following, Followings};
+
+/// Of more versions, the first and the newest are remembered.
+const VERSIONS_MAX: usize = 1_000;
 
 pub(super) struct Followed {
-    offers: BTreeSet<String>,
+    in_pool: Vec<Following>,
     /// The requests to follow whose files are being hashed.
-    requests: Vec<RequestHandle>,
+    requests: Vec<(RequestHandle, Following)>,
 }
 
 impl Followed {
     pub(super) fn load(home: &Home, pool: PoolId) -> Result<Followed, ApiError> {
-        Ok(Followed { offers: home.followed_offers(pool)?, requests: Vec::new() })
+        Ok(Followed { in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(), requests: Vec::new() })
     }
 
-    pub(super) fn hold_request(&mut self, caller: &Caller) {
-        self.requests.retain(|request| !request.is_finished());
-        self.requests.push(caller.request_handle());
+    pub(super) fn hold_request(&mut self, offer: &CaptionedOffer, caller: &Caller) {
+        self.requests.retain(|(request, _)| !request.is_finished());
+        let following =
+            Following { exclude: offer.exclude.clone(), gitignore: offer.gitignore, ..Following::default() };
+        self.requests.push((caller.request_handle(), following));
     }
 }
 
+impl Following {
+    /// Ends following if it has a path at, above or below one of these. Returns the paths that it had.
+    pub fn end_if_among(&mut self, sent: &[String]) -> Vec<String> {
+        let overlaps =
+            |own: &String| sent.iter().any(|it| Path::new(own).starts_with(it) || Path::new(it).starts_with(own));
+        if self.paths.iter().any(overlaps) { std::mem::take(&mut self.paths) } else { Vec::new() }
+    }
+
+    fn version_ids(&self, peer: &Peer) -> impl Iterator<Item = EntryId> {
+        self.versions.iter().filter_map(|version| find_version(peer, version))
+    }
+
+    fn open_version(&self, peer: &Peer) -> Option<EntryId> {
+        find_version(peer, self.versions.last()?).filter(|id| !peer.log().is_withdrawn(peer.directory(), *id))
+    }
+}
+
+/// Goes by the hash, since a rollback gives a counter to another entry.
+fn find_version(peer: &Peer, (counter, hash): &(u64, String)) -> Option<EntryId> {
+    let hash = hex::decode(hash).ok()?.try_into().ok()?;
+    peer.log().find_pinned(EntryPin { device: peer.device_id(), counter: *counter, hash })
+}
+
 impl OpenPool {
-    /// Returns whether the caller's request to send asks for its files to be followed.
+    /// Ends all following of these resolved paths, since the caller now means something else by them. Returns the paths
+    /// that the user should hear of.
     #[doc(hidden)]
-    pub fn wants_following(&self, caller: &Caller) -> bool {
-        self.followed.requests.iter().any(|request| request.belongs_to(caller))
-    }
-
-    /// Returns whether changes to the files of an own offer may go out.
-    #[doc(hidden)]
-    pub fn is_followed(&self, id: EntryId) -> bool {
-        self.followed_name(id).is_some_and(|name| self.followed.offers.contains(&name))
-    }
-
-    /// Records whether an own offer is followed, and forgets those that have ended.
-    #[doc(hidden)]
-    pub fn set_followed(&mut self, id: EntryId, is_followed: bool) -> Result<(), ApiError> {
-        if self.is_followed(id) == is_followed {
-            return Ok(());
+    pub fn begin_sending(&mut self, paths: &[String], caller: &Caller) -> Result<Vec<String>, ApiError> {
+        for (request, following) in &mut self.followed.requests {
+            match request.belongs_to(caller) {
+                true => following.paths = paths.to_vec(),
+                false => _ = following.end_if_among(paths),
+            }
         }
-        let open = self.peer().offers().into_iter().map(|(open, _)| open);
-        let followed = open.filter(|open| if *open == id { is_followed } else { self.is_followed(*open) });
-        self.followed.offers = followed.filter_map(|id| self.followed_name(id)).collect();
-        self.home.save_followed_offers(self.pool, self.followed.offers.clone())
+        let (mut ended, this_pool, follows) =
+            (Vec::new(), self.pool.to_string(), self.wanted_following(caller).is_some());
+        self.change_followings(|_, all| {
+            for (pool, followings) in all {
+                let goes_on = |path: &String| follows && *pool == this_pool && paths.contains(path);
+                ended.extend(followings.iter_mut().flat_map(|it| it.end_if_among(paths)).filter(|it| !goes_on(it)));
+            }
+        })?;
+        Ok(ended)
     }
 
-    /// Returns the versions that following has made of an offer, if it still goes on.
-    pub(super) fn followed_versions(&self, offer: EntryId) -> Vec<EntryId> {
-        let versions = Vec::from_iter(later_versions(self.peer(), offer));
-        if versions.last().is_some_and(|last| self.is_followed(*last)) { versions } else { Vec::new() }
+    /// Returns what the caller's request to send asks to follow.
+    #[doc(hidden)]
+    pub fn wanted_following(&self, caller: &Caller) -> Option<Following> {
+        self.followed.requests.iter().find(|(request, _)| request.belongs_to(caller)).map(|(_, it)| it.clone())
     }
 
-    /// Names an offer by counter and content, since a rollback reuses the one, and other paths may have the other.
-    fn followed_name(&self, id: EntryId) -> Option<String> {
-        let root: Root = self.peer().log().offer(id).filter(|_| id.device == self.peer().device_id())?.manifest_root;
-        Some(format!("{}:{root}", id.counter))
+    /// Returns the terms on which changes to the files of an own offer may go out.
+    #[doc(hidden)]
+    pub fn following(&self, id: EntryId) -> Option<&Following> {
+        self.followed.in_pool.iter().find(|it| !it.paths.is_empty() && it.open_version(self.peer()) == Some(id))
+    }
+
+    /// Records an own offer as the newest version, and forgets the followed offers that have ended.
+    #[doc(hidden)]
+    pub fn follow(&mut self, id: EntryId, mut following: Following) -> Result<(), ApiError> {
+        let pool = self.pool.to_string();
+        self.change_followings(|peer, all| {
+            let in_pool = all.entry(pool).or_default();
+            if let Some(earlier) = in_pool.iter().find(|it| it.open_version(peer) == Some(id)) {
+                following.versions.clone_from(&earlier.versions);
+            } else {
+                following.versions.extend(peer.log().entry(id).map(|it| (id.counter, hex::encode(it.pin().hash))));
+            }
+            if following.versions.len() > VERSIONS_MAX {
+                following.versions.remove(1);
+            }
+            in_pool.retain(|it| it.open_version(peer).is_some() && it.versions.first() != following.versions.first());
+            in_pool.push(following);
+        })
+    }
+
+    /// Withdraws the versions that this device made before it heard that an earlier one was retracted elsewhere.
+    #[doc(hidden)]
+    pub fn end_retracted_followings(&mut self) {
+        let peer = self.peer();
+        let is_retracted =
+            |it: &&Following| it.version_ids(peer).any(|id| peer.log().is_retracted_by_others(peer.directory(), id));
+        let open = self.followed.in_pool.iter().filter(is_retracted).filter_map(|it| it.open_version(peer));
+        for id in Vec::from_iter(open.filter(|id| peer.serves_offer(*id))) {
+            self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
+            self.submit(Command::Withdraw(id), Caller::nobody());
+        }
+    }
+
+    /// Returns the versions that following has made after the first offer that `is_meant`.
+    pub(super) fn followed_versions(&self, is_meant: impl Fn(EntryId) -> bool) -> Vec<EntryId> {
+        let all = self.followed.in_pool.iter();
+        all.flat_map(|it| it.version_ids(self.peer()).skip_while(|id| !is_meant(*id)).skip(1)).collect()
+    }
+
+    fn change_followings(&mut self, change: impl FnOnce(&Peer, &mut Followings)) -> Result<(), ApiError> {
+        let mut all = self.home.change_followings(|all| change(self.peer(), all))?;
+        self.followed.in_pool = all.remove(&self.pool.to_string()).unwrap_or_default();
+        Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //! Each offer gets a subfolder of the mirror's folder, and a download belongs to the mirror if its destination is that
 //! subfolder. So the download records are the only state besides the limit, and the user's own downloads are never evicted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,13 +27,15 @@ pub(super) struct Mirror {
     folder: PathBuf,
     pub(super) limit: Option<NonZeroU64>,
     retry_at: Time,
+    /// The open offers that have had to make room since the pool was opened.
+    pub(super) evicted: BTreeSet<Root>,
     /// The numbers as of the last update.
     usage: MirrorView,
 }
 
 impl Mirror {
     pub(super) fn new(folder: PathBuf, limit: Option<NonZeroU64>) -> Mirror {
-        Mirror { folder, limit, retry_at: Time::default(), usage: MirrorView::default() }
+        Mirror { folder, limit, retry_at: Time::default(), evicted: BTreeSet::new(), usage: MirrorView::default() }
     }
 
     pub(super) fn view(&self) -> MirrorView {
@@ -79,7 +81,10 @@ impl Mirror {
         let held: BTreeMap<Root, u64> = records.iter().map(|&(root, record)| (root, size(root, record))).collect();
         // An earlier version stays until its successor is here.
         for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
-            if offer_versions::current_version(peer, record).is_some_and(|(_, new)| !peer.serves(new.manifest_root)) {
+            let is_awaited =
+                offer_versions::current_version(peer, record).is_some_and(|(_, new)| !peer.serves(new.manifest_root));
+            // Without the cluster, a withdrawal may come from a device that is revoked already.
+            if is_awaited || !peer.is_attached() {
                 candidates.push(Candidate { root, bytes: held[&root], is_available: false, is_complete: true });
             }
         }
@@ -106,6 +111,10 @@ impl Mirror {
         // A download that is neither idle nor running is being deleted already, or is about to start or end.
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
 
+        self.evicted.extend(&plan.evict);
+        self.evicted
+            .retain(|root| !plan.fetch.contains(root) && offers.iter().any(|(_, it)| it.manifest_root == *root));
+
         let finished = records.iter().filter(|(root, _)| is_complete(*root)).count();
         self.usage.used_bytes = held.values().fold(0, |sum, bytes| sum.saturating_add(*bytes));
         (self.usage.offers, self.usage.fetching) = (finished as u64, (records.len() - finished) as u64);
@@ -118,9 +127,15 @@ impl Mirror {
         // The driver moves a retired download's files to the trash. What a person or retention has erased must not linger there.
         let evict = |root| {
             let offer = manager.record(root).and_then(|record| record.offer);
-            match offer.is_some_and(|id| is_erased(peer, id)) {
+            let is_also_anothers = |id: EntryId| {
+                offer_versions::all_offers(peer).any(|(other, it)| {
+                    it.manifest_root == root
+                        && peer.log().whisper_info(other).is_none()
+                        && !peer.directory().same_account(other.device, id.device)
+                })
+            };
+            match offer.is_some_and(|id| is_erased(peer, id) && !is_also_anothers(id)) {
                 _ if self.limit.is_none() => Some(Request::Delete(root)),
-                // Without the cluster, a retraction may come from a device that is revoked already.
                 true => peer.is_attached().then_some(Request::Delete(root)),
                 false => Some(Request::Retire(root)),
             }

@@ -28,7 +28,7 @@ impl OpenPool {
             }
         }
         let followed = Vec::from_iter(
-            peer.offers().into_iter().filter(|(id, _)| self.is_followed(*id)).map(|(_, it)| it.manifest_root),
+            peer.offers().into_iter().filter(|(id, _)| self.following(*id).is_some()).map(|(_, it)| it.manifest_root),
         );
         let receiver = |(_, upload): &(Root, Upload)| ReceiverView {
             device: view::device_view(peer, upload.device),

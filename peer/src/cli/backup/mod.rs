@@ -125,7 +125,7 @@ fn saved_file_names(home: &HomeFolder) -> io::Result<Vec<String>> {
 /// Returns whether a name is that of a home's file that a backup holds. Excludes the store, whose rows are saved,
 /// the files of running processes, and the consent to follow files, which may be withdrawn after the backup.
 fn is_saved_file(name: &str) -> bool {
-    !["", "followed.json"].contains(&name)
+    !["", "following.json"].contains(&name)
         && !name.contains(['/', '\0'])
         && rockpool_os::name::component(name.as_bytes()) == name
         && ![".", "store.", "daemon.", "web."].iter().any(|start| name.starts_with(start))

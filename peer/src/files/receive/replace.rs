@@ -26,7 +26,7 @@ impl Download {
     pub(crate) fn replace_files_of(
         &self,
         old: &Download,
-        was_created: impl Fn(u32) -> bool,
+        was_created: impl Fn(u32, &OsStr) -> bool,
         prunes: bool,
         trash: &mut TrashBatch,
     ) -> Result<()> {
@@ -38,13 +38,14 @@ impl Download {
         let in_use: BTreeSet<PathBuf> = self.state.lock().finished.values().cloned().collect();
         let inodes = BTreeSet::from_iter(in_use.iter().filter_map(|path| file_number(&self.root, path).ok()));
         let mut spellings = Spellings::new(&self.root, &in_use);
-        for (old_position, old_item) in indexed_files(&old.manifest).filter(|(position, _)| was_created(*position)) {
+        for (old_position, old_item) in indexed_files(&old.manifest) {
             let position = position_of(old_item).map(|position| position as u32);
             let is_kept = match position {
                 Some(at) => self.is_skipped(at) || self.manifest.file(at) == old.manifest.file(old_position),
                 None => !prunes || !self.skipped.is_empty(),
             };
-            let Some((parent, name, stamp)) = (if is_kept { None } else { old.find_unedited(old_item)? }) else {
+            let found = if is_kept { None } else { old.find_unedited(old_item)? };
+            let Some((parent, name, stamp)) = found.filter(|(_, name, _)| was_created(old_position, name)) else {
                 continue;
             };
             let folder = old.layout.local_path(&old_item.path[..old_item.path.len() - 1]);
@@ -77,7 +78,7 @@ impl Download {
     pub(crate) fn make_room_among(
         &self,
         old: &Download,
-        was_created: impl Fn(u32) -> bool,
+        was_created: impl Fn(u32, &OsStr) -> bool,
         trash: &mut TrashBatch,
     ) -> Result<()> {
         if old.root_path != self.root_path {
@@ -93,8 +94,9 @@ impl Download {
             is_wanted_as(&item.path, !item.is_file())
                 || (1..item.path.len()).any(|depth| is_wanted_as(&item.path[..depth], true))
         };
-        for (_, item) in indexed_files(&old.manifest).filter(|(at, item)| was_created(*at) && is_in_the_way(item)) {
+        for (at, item) in indexed_files(&old.manifest).filter(|(_, item)| is_in_the_way(item)) {
             if let Some((parent, name, stamp)) = old.find_unedited(item)?
+                && was_created(at, &name)
                 && stamp_of(&parent, &name).is_ok_and(|now| now == stamp)
             {
                 let path = old.layout.local_path(&item.path).with_file_name(&name);

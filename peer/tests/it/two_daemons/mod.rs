@@ -6,6 +6,7 @@ mod damaged_home;
 mod delivery;
 mod downloaded_files;
 mod folders;
+mod following;
 mod local;
 mod messaging;
 mod offers;

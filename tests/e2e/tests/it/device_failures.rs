@@ -257,6 +257,49 @@ fn followed_file_modified_during_transfer_arrives_as_its_new_version() -> Result
 }
 
 #[test]
+fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (bob, path) = (&fixture.bob, fixture.folder.path().join("notes"));
+    let (notes, phone) =
+        (path_as_utf8(&path)?, Device::new(fixture.folder.path(), "phone", &fixture.cluster.address()?)?);
+    phone.link(bob)?;
+    bob.must(&["pool", "create", "work"])?;
+    let in_pool = |pool: &str, words: &[&str]| -> Result<Value> {
+        let mut open = bob.open(pool)?;
+        let answer = bob.must(words);
+        open.process.terminate(DEADLINE)?;
+        answer
+    };
+    let is_followed = || in_pool(POOL, &["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
+    std::fs::write(&path, "one")?;
+    in_pool(POOL, &["send", "--follow", notes])?;
+    assert!(is_followed()?);
+    in_pool("work", &["send", notes])?;
+    assert!(!is_followed()?);
+
+    in_pool(POOL, &["send", "--follow", notes])?;
+    bob.must(&["pool", "leave", POOL])?;
+    bob.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
+    assert!(!is_followed()?);
+
+    let (mut at_bob, mut at_phone) = (bob.open(POOL)?, phone.open(POOL)?);
+    std::fs::write(&path, "one, two")?;
+    let offer = bob.must(&["send", "--follow", notes])?;
+    at_phone.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["id"] == offer["id"])?;
+    at_bob.process.terminate(DEADLINE)?;
+    phone.must(&["withdraw", offer["id"].as_str().context("an id")?])?;
+    at_phone.process.terminate(DEADLINE)?;
+    let mut at_bob = bob.open(POOL)?;
+    std::fs::write(&path, "one, two, three")?;
+    let next = at_bob.wait_for("a version", DEADLINE, |event| event["event"] == "offer" && event["bytes"] == 15)?;
+    let _at_phone = phone.open(POOL)?;
+    at_bob.wait_for("its withdrawal", DEADLINE, |event| {
+        event["event"] == "withdrawn" && event["offer"] == next.1["id"]
+    })?;
+    Ok(())
+}
+
+#[test]
 fn download_reports_full_disk_and_succeeds_once_space_is_freed() -> Result<()> {
     let mut fixture = Fixture::new()?;
     let mut disk = SmallDisk::new(&fixture.folder.path().join("small"), 32 << 20, 16 << 20)?;

@@ -74,7 +74,7 @@ impl Play<'_> {
         let path: PathBuf = if name == "scan" { top } else { top.join(["a", "b", "A", "sub/c", "d"][choice % 5]) };
         self.write(device, &path)?;
 
-        // Whoever follows files has agreed to whatever they will hold, until the next plain `send`.
+        // Whoever follows files has agreed to whatever they will hold, until the next `send`.
         let now = disk::read(&folder.join("out"), name);
         let followed = self
             .model
@@ -105,6 +105,10 @@ impl Play<'_> {
         let (mut tree, paths) = (disk::read(&out, name), [out.join(name)]);
         let request = match (to, choice) {
             (Some(to), _) => json!({ "kind": "whisper_files", "to": NAMES[to], "paths": paths }),
+            (_, 80..) if is_followed && tree.len() > 1 => {
+                tree.retain(|path, _| !path.ends_with("b"));
+                json!({ "kind": "send_captioned", "paths": paths, "follow": true, "exclude": ["b"] })
+            }
             _ if is_followed => json!({ "kind": "send_captioned", "paths": paths, "follow": true }),
             (_, 100..) => json!({ "kind": "send_captioned", "paths": paths, "preview": { "caption": "look" } }),
             (_, 80..) if tree.len() > 1 => {
@@ -117,7 +121,7 @@ impl Play<'_> {
         let id = if let Some(Reply::Offered(offer)) = self.ask(device, request)? { Some(offer.id) } else { None };
         let earlier =
             self.model.posts.iter_mut().filter(|post| post.device == device).filter_map(|post| post.files.as_mut());
-        earlier.filter(|files| files.name == name && id.is_some()).for_each(|files| files.is_followed &= is_followed);
+        earlier.filter(|files| files.name == name && id.is_some()).for_each(|files| files.is_followed = false);
         self.model.posts[number].files = Some(model::Files { name, tree, id, is_followed });
         Ok(())
     }

@@ -164,7 +164,8 @@ impl Play<'_> {
             self.set_clock(stolen, -YEAR_MS)?;
             match choice {
                 _ if !self.look(stolen)? => {}
-                ..80 => self.talk(stolen, Talk::Say, choice)?,
+                ..50 => self.talk(stolen, Talk::Say, choice)?,
+                50..80 => self.talk(stolen, Talk::Retract, choice)?,
                 80..100 => self.talk(stolen, Talk::Edit, choice)?,
                 _ => self.use_files(stolen, Files::Withdraw, choice)?,
             }

@@ -226,7 +226,7 @@ impl World for Simulated<'_> {
 fn copy_saved_files(from: &Path, to: &Path) -> Result<()> {
     let _ = fs::remove_dir_all(to);
     HomeFolder::open(Some(to))?;
-    for entry in fs::read_dir(from)?.flatten().filter(|it| it.path().is_file() && it.file_name() != "followed.json") {
+    for entry in fs::read_dir(from)?.flatten().filter(|it| it.path().is_file() && it.file_name() != "following.json") {
         fs::copy(entry.path(), to.join(entry.file_name()))?;
     }
     Ok(())

@@ -1,0 +1,82 @@
+//! Tests of where following ends, and of which files a new version replaces.
+
+use super::*;
+
+/// Writes files while the pool is closed, so that they are checked at once.
+async fn change(device: &mut TestDevice, hub: &Hub, files: &[(&str, &str)]) {
+    device.close().await;
+    write_files(device.folder(), files);
+    device.reopen(hub).await;
+}
+
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread")]
+async fn following_pauses_at_a_new_link_or_ignore_rule() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("up/docs/x", "public"), ("private/docs/x", "a secret"), ("code/env", "none")]);
+    let sent = [ann.send_to(&bob, &["up/docs", "--follow"]).await, ann.send_to(&bob, &["code", "--follow"]).await];
+    fs::remove_dir_all(ann.folder().join("up")).unwrap();
+    std::os::unix::fs::symlink("private", ann.folder().join("up")).unwrap();
+    change(&mut ann, &hub, &[("code/.rockpoolignore", "env"), ("code/env", "a secret")]).await;
+    wait_until(async || ann.uploads().await.iter().all(|it| it.paused.is_some() || !sent.contains(&it.offer))).await;
+    assert_eq!(Vec::from_iter(ann.offers().await.into_iter().map(|it| it.id)), sent);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_keeps_its_caption_and_is_withdrawn_by_the_first_id() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("notes", "one")]);
+    let first = ann.send_to(&bob, &["notes", "--follow", "--caption", "minutes"]).await;
+    change(&mut ann, &hub, &[("notes", "one, two")]).await;
+    wait_until(async || bob.offers().await.iter().all(|offer| offer.id != first)).await;
+    bob.expect(&["offers", "--json"], 0, &["minutes"]).await;
+    ann.send_request(Request::Withdraw { offer: first }).await.unwrap();
+    wait_until(async || bob.offers().await.is_empty()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawing_makes_no_version_of_another_file_with_the_same_name() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("x/scan", "one"), ("y/scan", "another")]);
+    let first = ann.send_to(&bob, &["x/scan"]).await;
+    ann.send_to(&bob, &["y/scan"]).await;
+    ann.send_request(Request::Withdraw { offer: first }).await.unwrap();
+    assert!(!ann.expect(&["history"], 0, &["scan"]).await.contains("replaced by"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_replaces_every_outdated_offer_and_no_copy_of_the_user() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    let to = bob.folder().join("in");
+    bob.expect(&["accept", "ann", "--to", "in"], 0, &[]).await;
+    let send = async |files: &[(&str, &str)]| {
+        write_files(ann.folder(), files);
+        let id = ann.send_to(&bob, &["d"]).await;
+        wait_until(async || {
+            bob.run(&["downloads"]).await.1.lines().any(|it| it.contains(&id[..12]) && it.contains("finished"))
+        })
+        .await;
+    };
+    send(&[("d/x", "1"), ("d/z", "3")]).await;
+    send(&[("d/y", "2")]).await;
+    write_files(&to, &[("d/z", "edited"), ("d/z (1)", "3")]);
+    send(&[("d/x", "11"), ("d/y", "22"), ("d/z", "33")]).await;
+    assert_eq!(list_files(&to), ["d/x=11", "d/y=22", "d/z=edited", "d/z (1)=3", "d/z (2)=33"]);
+    assert_eq!(ann.offers().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offer_is_served_although_an_equal_one_has_changed() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("one/form", "blank"), ("two/form", "blank")]);
+    let id = ann.send_to(&bob, &["one/form"]).await;
+    ann.send_to(&bob, &["two/form", "--caption", "again"]).await;
+    change(&mut ann, &hub, &[("two/form", "filled in")]).await;
+    bob.download(&id, &bob.folder().join("in")).await.unwrap();
+    assert_eq!(list_files(&bob.folder().join("in")), ["form=blank"]);
+}
