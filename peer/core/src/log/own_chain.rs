@@ -48,12 +48,14 @@ pub(super) struct OwnChainCheck {
     agreed: u64,
     /// The neighbour's earliest entry that is known to differ from ours.
     differing: Option<StoredEntry>,
+    /// Whether the neighbour had more than we did. We may since have fetched another branch from somebody else.
+    was_ahead: bool,
 }
 
 impl OwnChainCheck {
     pub(super) fn new(now: Time) -> OwnChainCheck {
         let state = State::AwaitingHeads { until: now.after(REPLY_TIMEOUT) };
-        OwnChainCheck { state, claimed: 0, agreed: 0, differing: None }
+        OwnChainCheck { state, claimed: 0, agreed: 0, differing: None, was_ahead: false }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -89,7 +91,12 @@ impl OwnChainCheck {
     /// Handles a list of chain heads, in which our chain has the length `claimed`, or 0 if it is not listed.
     pub(super) fn handle_head(&mut self, now: Time, claimed: u64, log: &MessageLog) -> Step {
         self.claimed = if claimed > 0 { claimed } else { self.claimed };
+        let is_ahead = self.claimed > own_length(log);
+        self.was_ahead |= is_ahead;
         match self.state {
+            State::Done if !is_ahead && claimed > 0 && std::mem::take(&mut self.was_ahead) => {
+                self.request(now, claimed)
+            }
             State::AwaitingHeads { .. } if claimed.min(own_length(log)) == 0 => self.finish(claimed),
             State::AwaitingHeads { .. } => self.request(now, claimed),
             State::Requested { .. } | State::Forked | State::Done => Step::Wait,
