@@ -86,6 +86,10 @@ impl PoolDaemon {
     }
 
     fn stop_following(&mut self, paths: &[PathBuf], caller: &Caller) -> Result<(), ApiError> {
+        // A mistyped `send --follow` fails, and means nothing new by its other paths.
+        if self.open.wanted_following(caller).is_some() && paths.iter().any(|path| !path.exists()) {
+            return Ok(());
+        }
         let resolved = paths.iter().filter_map(|path| rockpool_os::name::canonicalize(path).ok());
         let paths = Vec::from_iter(resolved.map(|path| path.to_string_lossy().into_owned()));
         for following in self.pending_offers.values_mut().filter_map(|it| it.following.as_mut()) {
@@ -111,8 +115,16 @@ impl PoolDaemon {
         }
         let root = content.manifest.root();
         let following = self.open.wanted_following(&caller);
-        if let Some(id) = self.open.offered_already(&caller, root, to) {
-            // The earlier offer may have the same content from other paths, which must not be followed.
+        let mut existing = self.open.offered_already(&caller, root, to);
+        if existing.is_some() && following.is_some() && !content.is_relocated {
+            // An offer of the same content from other paths stays as it is.
+            let paths = offers::top_paths(&content.manifest, &content.source);
+            let public =
+                self.storage.own_offers.iter().filter(|(id, _)| self.open.peer().log().whisper_info(**id).is_none());
+            let mut equal = public.filter(|(id, own)| own.root == root && self.open.peer().serves_offer(**id));
+            existing = equal.find(|(_, own)| offers::top_paths(&own.manifest, &own.source) == paths).map(|(id, _)| *id);
+        }
+        if let Some(id) = existing {
             if content.is_relocated || following.is_some() {
                 self.update_source(id, content.source);
             }

@@ -172,7 +172,8 @@ impl PoolDaemon {
                 Finding::Changed { manifest, source, changed, .. } => {
                     let new = manifest.root().to_string();
                     self.open.warn(format!("{changed} changed, so {offer} has a new version: {new:.12}"));
-                    let command = self.open.version_command(id, manifest.clone());
+                    let to = self.open.peer().log().whisper_info(id).map(|whisper| whisper.to);
+                    let command = self.open.offer_command(&Caller::nobody(), manifest.clone(), to);
                     let own =
                         OwnOffer { pace: pace.after_version(Instant::now()), ..OwnOffer::new(manifest.into(), source) };
                     let earlier =
@@ -202,7 +203,10 @@ impl PoolDaemon {
 
     /// Offers files. The withdrawals of the offers that they replace follow directly, which marks them as a new version.
     pub(super) fn publish_offer(&mut self, command: Command, mut pending: PendingOffer) {
-        pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some());
+        // A whispered offer ends by a retraction, which would erase its caption.
+        let (log, directory) = (self.open.peer().log(), self.open.peer().directory());
+        let has_words = |id| log.whisper_info(id).is_some() && log.offer_preview(directory, id).is_some();
+        pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some() && !has_words(*id));
         // Register the source before announcing the offer, since a request may arrive immediately.
         self.storage.sources.share(pending.own.root, pending.own.source.clone());
         let command = self.open.ask(command);

@@ -97,7 +97,11 @@ pub(super) fn open(
     daemon.downloads.resume(&daemon.open);
     if is_store_lost {
         let path = daemon.home.store_path();
-        let text = format!("{} was missing or empty. The history returns as other devices come online", path.display());
+        let text = format!(
+            "{} was missing or empty. The history returns as other devices come online; \
+             any mirrored files go to the trash",
+            path.display()
+        );
         daemon.store_warning(daemon.open.now_ms(), &daemon.pool_name, text);
     }
     Ok(daemon)

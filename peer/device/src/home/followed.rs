@@ -17,6 +17,8 @@ pub struct Following {
     pub paths: Vec<String>,
     pub exclude: Vec<String>,
     pub gitignore: bool,
+    /// The membership that it was given in, as `Member::since_change`.
+    pub(crate) membership: Option<u64>,
     /// The counters and hashes of the entries that have offered the files, oldest first.
     pub(crate) versions: Vec<(u64, String)>,
 }
@@ -34,8 +36,12 @@ impl Home {
         let before = self.followings()?;
         let mut all = before.clone();
         change(&mut all);
-        if all != before {
-            self.write_json(FILE_NAME, &all)?;
+        if all != before
+            && let Err(error) = self.write_json(FILE_NAME, &all)
+        {
+            // The user may have taken back a consent, and removing a file needs no room.
+            self.files.remove(FILE_NAME)?;
+            return Err(ApiError::new(error.code, format!("{}. No offer is followed any more", error.message)));
         }
         Ok(all)
     }

@@ -190,7 +190,6 @@ impl Home {
         for gone in before.filter(|id| pools.iter().all(|known| known.pool_id != *id)) {
             if let Some(pool) = hex::decode(gone).ok().and_then(|id| PoolId::try_from(&id[..]).ok()) {
                 self.files.set_aside_files_of(pool);
-                self.change_followings(|all| drop(all.remove(&pool.to_string())))?;
             }
         }
         self.write_json("pools.json", &pools)

@@ -54,6 +54,10 @@ impl Following {
     }
 }
 
+fn membership(peer: &Peer) -> Option<u64> {
+    peer.directory().member_of(peer.device_id()).map(|me| me.since_change)
+}
+
 /// Goes by the hash, since a rollback gives a counter to another entry.
 fn find_version(peer: &Peer, (counter, hash): &(u64, String)) -> Option<EntryId> {
     let hash = hex::decode(hash).ok()?.try_into().ok()?;
@@ -91,7 +95,9 @@ impl OpenPool {
     /// Returns the terms on which changes to the files of an own offer may go out.
     #[doc(hidden)]
     pub fn following(&self, id: EntryId) -> Option<&Following> {
-        self.followed.in_pool.iter().find(|it| !it.paths.is_empty() && it.open_version(self.peer()) == Some(id))
+        self.followed.in_pool.iter().find(|it| {
+            !it.paths.is_empty() && it.membership == membership(self.peer()) && it.open_version(self.peer()) == Some(id)
+        })
     }
 
     /// Records an own offer as the newest version, and forgets the followed offers that have ended.
@@ -109,7 +115,7 @@ impl OpenPool {
                 following.versions.remove(1);
             }
             in_pool.retain(|it| it.open_version(peer).is_some() && it.versions.first() != following.versions.first());
-            in_pool.push(following);
+            in_pool.push(Following { membership: following.membership.or(membership(peer)), ..following });
         })
     }
 
@@ -133,6 +139,7 @@ impl OpenPool {
     }
 
     fn change_followings(&mut self, change: impl FnOnce(&Peer, &mut Followings)) -> Result<(), ApiError> {
+        self.followed.in_pool.clear();
         let mut all = self.home.change_followings(|all| change(self.peer(), all))?;
         self.followed.in_pool = all.remove(&self.pool.to_string()).unwrap_or_default();
         Ok(())

@@ -375,7 +375,7 @@ impl OpenPool {
                 let message = view::message_or_offer(peer, shown, self.machine.now_ms());
                 let message =
                     message.map(|it| if wrote_text { super::mentions::note_unmatched(peer, shown, it) } else { it });
-                let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
+                let missing = || ApiError::new(ErrorCode::NotFound, "the message has just expired or been deleted");
                 caller.answer(message.map(Reply::Message).ok_or_else(missing));
             }
             (Pending::Proposal(caller, number), Ok(CoreReply::Committed(epoch))) => {

@@ -35,35 +35,19 @@ impl OpenPool {
 
     /// Like [`transfers::offer_command`], with the caption and thumbnails of the caller's request.
     pub fn offer_command(&self, caller: &Caller, manifest: Manifest, to: Option<Recipient>) -> Command {
-        with_preview(transfers::offer_command(manifest, to), to, self.held_preview(caller).cloned())
-    }
-
-    /// Returns the command for a followed offer's next version. It keeps the caption, and so expires like the first.
-    #[doc(hidden)]
-    pub fn version_command(&self, old: EntryId, manifest: Manifest) -> Command {
-        let (log, directory) = (self.peer().log(), self.peer().directory());
-        let to = log.whisper_info(old).map(|whisper| whisper.to);
-        let caption = log.offer_preview(directory, old).map(|it| it.caption().to_owned()).filter(|it| !it.is_empty());
-        with_preview(
-            transfers::offer_command(manifest, to),
-            to,
-            caption.and_then(|it| OfferPreview::new(it, Vec::new()).ok()),
-        )
+        match (transfers::offer_command(manifest, to), self.held_preview(caller)) {
+            (
+                Command::Offer { manifest, name }
+                | Command::Whisper { what: WhisperContent::Files { manifest, name }, .. },
+                Some(preview),
+            ) => Command::OfferWithPreview { manifest, name, to, preview: Box::new(preview.clone()) },
+            (command, _) => command,
+        }
     }
 
     /// Like [`transfers::offered_already`], but a request with a caption or thumbnails always makes a new offer.
     pub fn offered_already(&self, caller: &Caller, root: Root, to: Option<Recipient>) -> Option<EntryId> {
         transfers::offered_already(self.peer(), root, to).filter(|_| self.held_preview(caller).is_none())
-    }
-}
-
-fn with_preview(command: Command, to: Option<Recipient>, preview: Option<OfferPreview>) -> Command {
-    match (command, preview) {
-        (
-            Command::Offer { manifest, name } | Command::Whisper { what: WhisperContent::Files { manifest, name }, .. },
-            Some(preview),
-        ) => Command::OfferWithPreview { manifest, name, to, preview: Box::new(preview) },
-        (command, _) => command,
     }
 }
 

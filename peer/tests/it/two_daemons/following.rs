@@ -24,14 +24,15 @@ async fn following_pauses_at_a_new_link_or_ignore_rule() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn version_keeps_its_caption_and_is_withdrawn_by_the_first_id() {
+async fn following_outlasts_a_mistyped_send_and_is_withdrawn_by_the_first_id() {
     let hub = Hub::start().await;
     let (mut ann, bob) = open_pair(&hub).await;
     write_files(ann.folder(), &[("notes", "one")]);
-    let first = ann.send_to(&bob, &["notes", "--follow", "--caption", "minutes"]).await;
+    let first = ann.send_to(&bob, &["notes", "--follow"]).await;
+    assert_ne!(ann.run(&["send", "--follow", "notes", "nosuch"]).await.0, 0);
     change(&mut ann, &hub, &[("notes", "one, two")]).await;
     wait_until(async || bob.offers().await.iter().all(|offer| offer.id != first)).await;
-    bob.expect(&["offers", "--json"], 0, &["minutes"]).await;
+
     ann.send_request(Request::Withdraw { offer: first }).await.unwrap();
     wait_until(async || bob.offers().await.is_empty()).await;
 }
@@ -77,6 +78,19 @@ async fn offer_is_served_although_an_equal_one_has_changed() {
     let id = ann.send_to(&bob, &["one/form"]).await;
     ann.send_to(&bob, &["two/form", "--caption", "again"]).await;
     change(&mut ann, &hub, &[("two/form", "filled in")]).await;
+    bob.download(&id, &bob.folder().join("in")).await.unwrap();
+    assert_eq!(list_files(&bob.folder().join("in")), ["form=blank"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn following_a_copy_leaves_the_offer_of_the_original() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("one/form", "blank"), ("two/form", "blank")]);
+    let id = ann.send_to(&bob, &["one/form"]).await;
+    ann.send_to(&bob, &["two/form", "--follow"]).await;
+    change(&mut ann, &hub, &[("two/form", "filled in")]).await;
+    wait_until(async || bob.offers().await.iter().any(|offer| offer.id != id)).await;
     bob.download(&id, &bob.folder().join("in")).await.unwrap();
     assert_eq!(list_files(&bob.folder().join("in")), ["form=blank"]);
 }

@@ -278,9 +278,9 @@ fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving(
     assert!(!is_followed()?);
 
     in_pool(POOL, &["send", "--follow", notes])?;
-    bob.must(&["pool", "leave", POOL])?;
-    bob.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
-    assert!(!is_followed()?);
+    phone.must(&["pool", "leave", POOL])?;
+    phone.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
+    wait_until("the end of following", DEADLINE, || is_followed().ok().filter(|it| !it))?;
 
     let (mut at_bob, mut at_phone) = (bob.open(POOL)?, phone.open(POOL)?);
     std::fs::write(&path, "one, two")?;
@@ -296,6 +296,18 @@ fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving(
     at_bob.wait_for("its withdrawal", DEADLINE, |event| {
         event["event"] == "withdrawn" && event["offer"] == next.1["id"]
     })?;
+    Ok(())
+}
+
+#[test]
+fn whispering_a_changed_file_again_keeps_the_earlier_caption() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_open, path) = (fixture.open_and_link()?, fixture.folder.path().join("notes"));
+    for text in ["hello", "once more"] {
+        std::fs::write(&path, text)?;
+        fixture.ann.must(&["whisper", "bob", "--file", path_as_utf8(&path)?, "--caption", text])?;
+    }
+    assert!(fixture.ann.run(&["offers"])?.stdout.contains("hello"));
     Ok(())
 }
 

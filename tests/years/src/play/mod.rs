@@ -156,6 +156,12 @@ impl Play<'_> {
             if self.sights.get(&device).map(summary) != Some(summary(&sight)) {
                 self.note(&format!("  d{device} shows {}", summary(&sight).join(", ")));
             }
+            // A file may pass through the mirror between two looks.
+            for (path, content) in sight.files.iter().filter(|(path, _)| path.starts_with("home/trash")) {
+                let about = self.folder(device).join(PathBuf::from_iter(path.iter().take(3))).join("about.json");
+                let was_mirrored = std::fs::read_to_string(about).is_ok_and(|it| it.contains("/home/mirror/"));
+                self.model.devices[device].mirrored.extend(was_mirrored.then_some(content));
+            }
             self.model.record(device, &sight)?;
             self.sights.insert(device, sight);
             return Ok(true);
