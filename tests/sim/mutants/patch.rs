@@ -104,7 +104,10 @@ fn read_sources_recursively(root: &Path, folder: &Path, files: &mut BTreeMap<Pat
             read_sources_recursively(root, &file, files)?;
         } else {
             let mut text = std::fs::read_to_string(root.join(&file))?;
-            text.truncate(text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()));
+            if let Some(tests) = text.find("#[cfg(test)]\nmod tests {") {
+                // Another attribute may precede the module.
+                text.replace_range(tests.., "#[cfg(test)]\nmod tests {}\n");
+            }
             files.insert(file, text);
         }
     }
