@@ -264,7 +264,7 @@ impl<E: Clone + Display> Download<E> {
                 }
                 self.record.failure = Some(message);
                 let waiters = self.end_attempt(out);
-                out.answer(waiters, Err(error));
+                self.save_then(Step::SavingFailure(waiters, error), out);
             }
             Step::Placing(_) | Step::Scanning | Step::SavingJournal | Step::Allocating | Step::SavingFolders => {
                 let waiters = self.give_up_attempt(out);

@@ -168,6 +168,7 @@ fn download_is_not_finished_if_its_record_cannot_be_saved() {
     let mut script = Script::transferring();
     script.input(ManagerInput::Files(FileCommand::Complete(TRANSFER)));
     script.done(Outcome::Completed(Default::default()));
+    assert_eq!(script.fail(), ["save Open 2097152"]);
     assert_eq!(script.fail(), ["1: Driver(\"broken\")", "close"]);
     assert_eq!(script.listed(), [(Status::Failed, 2 * FILE_BYTES)]);
 }

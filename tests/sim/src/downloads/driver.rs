@@ -269,7 +269,8 @@ impl Driver {
                     Ok(Outcome::Allocated(_)) => _ = env.checker.shrunk.remove(&root),
                     _ => {}
                 }
-                if job != FileJob::Place {
+                // What an earlier download left in a folder belongs to this one only once a scan has found it.
+                if job != FileJob::Place && (outcome.is_ok() || !matches!(job, FileJob::Audit { .. })) {
                     self.last_places.insert(root, place);
                 }
                 ManagerInput::Done(token, outcome)
