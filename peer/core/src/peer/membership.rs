@@ -93,9 +93,10 @@ impl Membership {
     /// Returns whether a device is revoked or suspended, or its owner is not a member. No link is made to such a
     /// device.
     pub(super) fn is_excluded(&self, device: DeviceId) -> bool {
-        self.directory.is_barred(&self.roster, device) || !self.authority.admits(device)
-// Another member's report counts only while we cannot ask the cluster.
-|| (!self.attached && self.authority.ledger().is_some_and(|ledger| ledger.barred().contains(&device)))
+        // Another member's report counts only while we cannot ask the cluster.
+        let is_reported =
+            !self.attached && self.authority.ledger().is_some_and(|ledger| ledger.barred().contains(&device));
+        self.directory.is_barred(&self.roster, device) || !self.authority.admits(device) || is_reported
     }
 
     pub(super) fn is_in_roster(&self, device: DeviceId) -> bool {

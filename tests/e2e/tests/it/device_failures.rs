@@ -146,6 +146,9 @@ fn history_texts(device: &Device) -> Result<Vec<String>> {
 fn linked_devices_keep_chatting_and_sharing_while_cluster_is_down() -> Result<()> {
     let mut fixture = Fixture::new()?;
     let (mut at_ann, mut at_bob) = fixture.open_and_link()?;
+    // A new pool's first key comes through the cluster, and links may be up before it.
+    fixture.ann.must(&["say", "hello"])?;
+    at_bob.wait_message("hello")?;
     fixture.cluster.nodes[0].kill9()?;
     for at in [&mut at_ann, &mut at_bob] {
         let lost = |event: &Value| event["event"] == "cluster" && event["connected"] == false;
