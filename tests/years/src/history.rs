@@ -121,6 +121,17 @@ const ACTS: &[(Act, usize)] = &[
 /// The acts that every history may draw. Of the others each has only some, so that those meet often.
 const BASIC_ACTS: [Act; 3] = [Act::Talk(Talk::Say), Act::Life(Life::Visit), Act::Life(Life::DaysPass)];
 
+/// Features that share state. Most histories draw the acts of one group more often, in any order.
+const THEMES: [&str; 6] = [
+    "ReplaceDevice Outage DaysPass Say",
+    "DeleteAccount Suspend Outage DaysPass Say",
+    "Leave Rejoin WrongClock Say",
+    "Resend Accept Replace",
+    "Resend Mirror Block",
+    "Send Mirror BackUp Restore LoseStore",
+];
+const THEME_WEIGHT: usize = 10;
+
 impl Act {
     fn name(self) -> String {
         match self {
@@ -156,7 +167,10 @@ impl History {
         let people = if rng.permille(800) { rng.between(2, 4) } else { rng.between(5, NAMES.len() as u64) };
         let share = rng.between(150, 700);
         let chosen = ACTS.iter().filter(|(act, _)| BASIC_ACTS.contains(act) || rng.permille(share));
-        let acts = Vec::from_iter(chosen.flat_map(|&(act, weight)| std::iter::repeat_n(act, weight)));
+        let mut acts = Vec::from_iter(chosen.flat_map(|&(act, weight)| std::iter::repeat_n(act, weight)));
+        let theme = THEMES.get(rng.below(THEMES.len() as u64 + 3) as usize).unwrap_or(&"");
+        let favoured = ACTS.iter().filter(|(act, _)| theme.split(' ').any(|name| name == act.name()));
+        acts.extend(favoured.flat_map(|(act, _)| [*act; THEME_WEIGHT]));
         let (mut person, mut slot) = (0, 0);
         let step = |_| {
             if rng.permille(600) {

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
 use crate::disk::{Content, Tree};
 use crate::model::{Model, Post, Sight, post_of};
@@ -50,6 +50,17 @@ impl Model {
         self.check_posts_stay(device, sight)?;
         self.check_files_stay(device, &sight.files)?;
         self.check_claims(device, sight)
+    }
+
+    /// Finds a message that is shown like any other, though its device was revoked when it wrote it.
+    pub(crate) fn unmarked_forgery(&self, sight: &Sight) -> Option<usize> {
+        let mut unmarked = sight.messages.iter().filter(|it| !it.from.author.contains('[')).filter_map(post_of);
+        unmarked.find(|it| self.posts[*it].is_forged && !self.may_misdate())
+    }
+
+    /// A member with a slow clock may honestly vouch that it had a message before the revocation.
+    fn may_misdate(&self) -> bool {
+        self.devices.iter().any(|it| it.has_had_slow_clock)
     }
 
     fn may_have_expired(&self, device: Device, post: &Post) -> bool {
@@ -162,7 +173,7 @@ impl Model {
     pub(crate) fn check_agreement(&self, sights: &BTreeMap<Device, Sight>) -> Result<()> {
         // Only its author can merge a forked chain. If that is gone, devices keep their branches and warn.
         let may_be_forked = |device: &Device| self.devices[*device].was_rolled_back && !sights.contains_key(device);
-        let may_misdate = self.devices.iter().any(|it| it.has_had_slow_clock);
+
         for (number, post) in self.posts.iter().enumerate().filter(|(_, post)| post.to.is_none()) {
             if post.touched_by.iter().any(may_be_forked) || sights.keys().any(|it| self.may_have_expired(*it, post)) {
                 continue;
@@ -171,15 +182,12 @@ impl Model {
             for (device, sight) in sights {
                 let copies = Vec::from_iter(sight.messages.iter().filter(|it| post_of(it) == Some(number)));
                 ensure!(copies.len() <= 1, "rule 5: d{device} shows message {number} twice");
-                let is_undone = post.files.is_none() && !post.is_rightly_ended && !may_misdate;
+                let is_undone = post.files.is_none() && !post.is_rightly_ended && !self.may_misdate();
                 ensure!(
                     !is_undone || !copies.is_empty() || !self.devices[*device].posts.contains(&number),
                     "rule 1: a thief has erased message {number} on d{device}"
                 );
                 let view = match (&post.files, copies.first()) {
-                    (None, Some(it)) if post.is_forged && !may_misdate && !it.from.author.contains('[') => {
-                        bail!("rule 4: d{device} does not mark message {number}, which a revoked device wrote")
-                    }
                     (None, Some(it)) => format!("{} by {} {:?}", it.text, it.from.author, it.marks.reactions),
                     // A whisper of the same files stands in for the offer.
                     (Some(files), _)

@@ -27,7 +27,7 @@ impl Play<'_> {
                 self.close_all()?;
                 self.world.skip_days([1, 3, 20, 50, 200, 400][choice % 6]);
             }
-            Life::Outage => self.outage(choice)?,
+            Life::Outage => self.outage(device, choice)?,
             Life::ReplaceDevice => {
                 self.close(device, true)?;
                 if let Some(new) = self.add_device(person, |new| Change::AddDevice { person, new, sponsor: None })? {
@@ -153,22 +153,37 @@ impl Play<'_> {
     }
 
     /// Stops the cluster while people meet on a LAN, or starts it again. Thieves come too, with their clocks set back.
-    fn outage(&mut self, choice: usize) -> Result<()> {
+    fn outage(&mut self, device: Device, choice: usize) -> Result<()> {
         self.is_outage = !self.is_outage;
         self.world.set_cluster(!self.is_outage)?;
         if !self.is_outage {
             return Ok(());
         }
-        self.gather(choice)?;
+        let (outsiders, members): (Vec<_>, Vec<_>) =
+            (0..self.model.devices.len()).rev().partition(|it| self.model.is_out(*it));
+        // Who comes first decides who has heard what.
+        match choice % 3 {
+            0 => self.gather(choice)?,
+            1 => {
+                members.iter().rev().take(4).try_for_each(|it| self.open(*it, true).map(drop))?;
+                self.world.wait(WHILE)?;
+            }
+            _ => {
+                members.iter().try_for_each(|it| self.close(*it, false))?;
+                self.open(device, true)?;
+            }
+        }
+        outsiders.iter().take(3).try_for_each(|it| self.open(*it, true).map(drop))?;
         for stolen in Vec::from_iter(self.sights.keys().copied().filter(|it| self.model.devices[*it].is_revoked)) {
             self.set_clock(stolen, -YEAR_MS)?;
             match choice {
-                _ if !self.look(stolen)? => {}
-                ..50 => self.talk(stolen, Talk::Say, choice)?,
+                _ if !self.look(stolen)? => continue,
+                ..50 => {}
                 50..80 => self.talk(stolen, Talk::Retract, choice)?,
                 80..100 => self.talk(stolen, Talk::Edit, choice)?,
                 _ => self.use_files(stolen, Files::Withdraw, choice)?,
             }
+            self.talk(stolen, Talk::Say, choice)?;
         }
         self.world.wait(WHILE)
     }

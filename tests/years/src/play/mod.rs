@@ -180,6 +180,13 @@ impl Play<'_> {
     fn check(&mut self) -> Result<()> {
         (0..self.model.devices.len()).try_for_each(|device| self.look(device).map(drop))?;
         self.sights.iter().try_for_each(|(device, sight)| self.model.check(*device, sight))?;
+        for device in Vec::from_iter(self.sights.keys().copied()) {
+            if let Some(number) = self.model.unmarked_forgery(&self.sights[&device])
+                && self.is_informed(device)?
+            {
+                bail!("rule 4: d{device} does not mark message {number}, which a revoked device wrote");
+            }
+        }
         self.sights.iter().for_each(|(device, sight)| self.model.devices[*device].files.clone_from(&sight.files));
         Ok(())
     }
@@ -195,12 +202,17 @@ impl Play<'_> {
         check(self)
     }
 
+    /// Returns whether a device hears from the cluster who is shut out.
+    fn is_informed(&mut self, device: Device) -> Result<bool> {
+        let status = self.query(device, json!({ "kind": "status" }))?;
+        Ok(!self.is_outage
+            && !self.model.is_out(device)
+            && matches!(status, Some(Reply::Status(it)) if it.cluster_connected))
+    }
+
     /// Adds what a device is about to write to the model, and returns its number.
     fn add_post(&mut self, device: Device, to: Option<Person>) -> Result<usize> {
-        let status = self.query(device, json!({ "kind": "status" }))?;
-        let is_informed = !self.is_outage
-            && !self.model.is_out(device)
-            && matches!(status, Some(Reply::Status(it)) if it.cluster_connected);
+        let is_informed = self.is_informed(device)?;
         let holder = &self.model.devices[device];
         self.model.posts.push(Post {
             device,
