@@ -1,11 +1,17 @@
 //! Runs the pool's mirror, and moves the files of its evicted downloads to the trash.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rockpool_device::pool::transfers::parse_root;
+use rockpool_peer_core::Root;
 
 use super::pool_daemon::PoolDaemon;
+
+/// Returns the content that a subfolder of the mirror is named after.
+fn root_of(folder: &Path) -> Option<Root> {
+    parse_root(folder.file_name()?.to_str()?).ok()
+}
 
 impl PoolDaemon {
     pub(super) fn update_mirror(&mut self) {
@@ -15,8 +21,9 @@ impl PoolDaemon {
 
     /// Deletes the trash's copies of the offers that have been retracted or have expired since.
     pub(super) fn erase_trashed_offers(&mut self) {
-        let erased =
-            Vec::from_iter(self.trashed_offers.extract_if(.., |offer, _| self.open.must_erase_copies_of(*offer)));
+        let erased = Vec::from_iter(self.trashed_offers.extract_if(.., |offer, folder| {
+            root_of(folder).is_some_and(|root| self.open.must_erase_copies_of(*offer, root))
+        }));
         erased.into_iter().for_each(|(_, folder)| self.delete_from_trash(folder));
     }
 
@@ -34,7 +41,7 @@ impl PoolDaemon {
     fn remove_unused_mirror_folders(&mut self) {
         let folder = self.home.mirror_path(&self.pool.to_string());
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-            let root = entry.file_name().to_str().and_then(|name| parse_root(name).ok());
+            let root = root_of(&entry.path());
             if root.is_some_and(|root| !self.downloads.uses_mirror_folder(&self.open, root)) {
                 let offer = root.and_then(|root| self.open.last_offer_of(root));
                 self.trashed_offers.extend(offer.map(|offer| (offer, entry.path())));

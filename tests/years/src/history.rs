@@ -128,7 +128,7 @@ const THEMES: [&str; 6] = [
     "Leave Rejoin WrongClock Say",
     "Resend Accept Replace",
     "Resend Mirror Block",
-    "Send Mirror BackUp Restore LoseStore",
+    "Send Resend Accept Mirror BackUp Restore LoseStore",
 ];
 const THEME_WEIGHT: usize = 10;
 

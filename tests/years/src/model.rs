@@ -1,6 +1,6 @@
 //! What people have done, and what each device has been seen to hold. It shares no logic with the product.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_device::api::{MessageView, MirrorView, OfferView};
 
@@ -84,6 +84,10 @@ pub(crate) struct Holder {
     pub(crate) posts: BTreeSet<usize>,
     /// All that its mirror has ever held.
     pub(crate) mirrored: BTreeSet<Content>,
+    /// The devices whose offers it has to download, each from some post on.
+    pub(crate) accepts: BTreeMap<Device, usize>,
+    /// All that has ever been in its user's folders.
+    pub(crate) received: BTreeSet<Content>,
     pub(crate) posts_in_backup: Option<BTreeSet<usize>>,
     pub(crate) files: Tree,
 }

@@ -36,6 +36,7 @@ impl Model {
         }
         for (path, &content) in &sight.files {
             self.devices[device].mirrored.extend(path.starts_with("home/mirror").then_some(content));
+            self.devices[device].received.extend((!path.starts_with("home")).then_some(content));
             let is_sent = self.offers_with(content).any(|(_, post, _)| self.may_read(device, post));
             ensure!(is_sent || self.writers[content] == device, "rule 2: d{device} has {path:?}, which nobody sent it");
         }
@@ -166,6 +167,24 @@ impl Model {
             "rule 4: the mirror d{device} claims {} offers and has {held}",
             sight.mirror.offers
         );
+        Ok(())
+    }
+
+    /// Checks that each accepted offer has arrived, or is among the `listed` downloads, which say what they wait for.
+    pub(crate) fn check_accepted(&self, device: Device, sight: &Sight, listed: &[&str]) -> Result<()> {
+        let holder = &self.devices[device];
+        for offer in sight.offers.iter().filter(|it| !listed.contains(&&*it.id) && !it.from.author.contains('[')) {
+            let is_missing = |number: usize| {
+                let post = &self.posts[number];
+                holder.accepts.get(&post.device).is_some_and(|first| *first <= number)
+                    && post.files.iter().flat_map(|it| it.tree.values()).any(|it| !holder.received.contains(it))
+            };
+            ensure!(
+                !self.posts_of(offer).into_iter().all(is_missing),
+                "rule 5: d{device} has not accepted {:.4}",
+                offer.id
+            );
+        }
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use rockpool_proto::DeviceId;
 
 use super::MessageLog;
+use crate::Root;
 use crate::common::record::{Record, Table, View};
 use crate::entry::{EntryId, Kind, Recipient};
 
@@ -106,6 +107,29 @@ impl MessageLog {
         let remembered = self.reused_ids.get(&id).into_iter().flat_map(|it| it.recipients.iter().copied());
         let replaced = self.replacements(id).filter_map(|it| self.recipient_id(it));
         remembered.chain(replaced).any(|to| Some(to) != self.recipient_id(id))
+    }
+
+    /// Returns the ids that may now name the offer of `root` that had this id; none while a merge has yet to bring it back.
+    #[doc(hidden)]
+    pub fn ids_of_offer(&self, id: EntryId, root: Root) -> Vec<EntryId> {
+        let content = |id: &EntryId| self.offer(*id).map(|offer| offer.manifest_root);
+        let mut ids = Vec::from_iter(std::iter::once(id).chain(self.replacements(id)));
+        let is_kept = self.chains.get(&id.device).is_some_and(|chain| id.counter > chain.deleted_up_to());
+        let is_merging = ids.len() == 1 && is_kept && self.reused_ids.contains_key(&id);
+        // An erased offer no longer says what it held.
+        let wanted = (is_merging || ids.iter().any(|id| content(id) == Some(root))).then_some(root);
+        ids.retain(|id| {
+            content(id) == wanted
+                && matches!(self.kind(*id), None | Some(Kind::FileOffer | Kind::Whisper | Kind::Later))
+        });
+        ids
+    }
+
+    /// Returns the entries after `id` in which its device has offered `root`, open or not.
+    #[doc(hidden)]
+    pub fn later_offers_of(&self, id: EntryId, root: Root) -> impl Iterator<Item = EntryId> {
+        let later = self.offers.range(id..=EntryId { counter: u64::MAX, ..id });
+        later.filter(move |(at, offer)| **at != id && offer.manifest_root == root).map(|(at, _)| *at)
     }
 
     /// Returns the new ids of the entries that had this one. Unlike the records, they are known after the store was

@@ -1,5 +1,6 @@
 //! The stored rate limits, and the rules for downloading offers without asking.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
 
@@ -30,6 +31,9 @@ pub(crate) struct AcceptRule {
     pub(crate) max_bytes: u64,
     /// The device's entries up to this counter have been handled, or are older than the rule.
     pub(crate) handled_counter: u64,
+    /// The later offers that have been handled: each one's counter, and the start of its content's id.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) handled: BTreeSet<(u64, String)>,
 }
 
 impl Home {

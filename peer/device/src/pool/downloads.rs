@@ -7,13 +7,14 @@ use std::sync::Arc;
 use n0_future::time::Instant;
 use rockpool_peer_core::downloads::{
     Answer, Destination, DiskAction, DownloadManager, DownloadRecord, ManagerInput, ManagerOutput, Offer, Options,
-    Outcome, RecordState, Replace, Request, RequestId, Status, Token, Watchers,
+    Outcome, Request, RequestId, Status, Token, Watchers,
 };
-use rockpool_peer_core::names::sanitize_file_name;
+
 use rockpool_peer_core::{
     CommandId, DownloadFailure, DownloadId, EntryId, FileOffer, Manifest, Now, Reply as CoreReply, Root, Time,
 };
 
+use super::accepting::{self, Decision};
 use super::caller::{Caller, SendStatus};
 use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
@@ -23,9 +24,6 @@ use super::{download_views, file_lists, view};
 use crate::api::{
     Allowed, ApiError, DeletionSummary, DownloadView, ErrorCode, Event, ProgressView, RenamedView, Reply,
 };
-
-/// The number of running downloads at which offers of accepted devices wait.
-const AUTOMATIC_DOWNLOADS_MAX: usize = 16;
 
 /// The downloads of an open pool.
 ///
@@ -48,6 +46,9 @@ pub struct Downloads {
     follows_versions: bool,
     /// The callers of superseded downloads, which continue with the new version once the old one is idle.
     following: BTreeMap<Root, Vec<Caller>>,
+    /// The mirror's records that unfinished downloads have taken over, and copy their files from.
+    mirrored: BTreeMap<Root, DownloadRecord>,
+    is_accepting_stuck: bool,
 }
 
 enum ManifestUse {
@@ -97,6 +98,8 @@ impl Downloads {
             listed_manifest,
             follows_versions: false,
             following,
+            mirrored: BTreeMap::new(),
+            is_accepting_stuck: false,
         }
     }
 
@@ -114,7 +117,14 @@ impl Downloads {
         manifest: &Manifest,
         record: &DownloadRecord,
     ) -> Vec<EarlierDownload> {
-        offer_versions::earlier_downloads(open.peer(), &self.manager, manifest, record)
+        let (root, mut earlier) =
+            (manifest.root(), offer_versions::earlier_downloads(open.peer(), &self.manager, manifest, record));
+        earlier.extend(self.mirrored.get(&root).map(|it| EarlierDownload {
+            root,
+            record: it.clone(),
+            is_replaced: false,
+        }));
+        earlier
     }
 
     /// Drops a download that another has replaced.
@@ -128,42 +138,42 @@ impl Downloads {
         for root in Vec::from_iter(self.manager.interrupted()) {
             let Some(record) = self.manager.record(root) else { continue };
             let is_new = |(_, new): (EntryId, &FileOffer)| self.manager.record(new.manifest_root).is_none();
-            if self.current_version(open, record).is_some_and(is_new) && folder_exists(&record.destination.folder) {
+            if self.current_version(open, root, record).is_some_and(is_new) && folder_exists(&record.destination.folder)
+            {
                 self.following.entry(root).or_default();
             }
         }
         self.follow_new_versions(open);
+        self.start_accepted(open, folder_exists);
+    }
+
+    fn start_accepted(&mut self, open: &mut OpenPool, folder_exists: impl Fn(&Path) -> bool) {
+        let was_stuck = std::mem::take(&mut self.is_accepting_stuck);
         for (device, mut rule) in open.accept_rules() {
-            let handled_before = rule.handled_counter;
-            let new =
-                open.peer().offers().into_iter().filter(|(id, _)| id.device == device && id.counter > handled_before);
-            let new = new.filter(|(id, _)| !view::is_blocked(open.peer(), *id) && !open.peer().log().is_late(*id));
-            for offer in Vec::from_iter(new.map(|(id, offer)| Offer::new(open.peer(), id, offer))) {
-                // A download of an earlier version must end first, so that this one can build on it.
-                let is_blocked = self.manager.records().any(|(root, old)| {
-                    let is_version = |old| offer_versions::later_versions(open.peer(), old).any(|id| id == offer.id);
-                    !self.manager.is_idle(root) && old.offer.is_some_and(is_version)
-                });
-                if is_blocked || self.manager.running().count() >= AUTOMATIC_DOWNLOADS_MAX || !folder_exists(&rule.to) {
-                    break;
-                }
-                rule.handled_counter = offer.id.counter;
-                if offer.size_bytes > rule.max_bytes {
-                    let (name, id) = (sanitize_file_name(offer.name.as_bytes()), offer.root.to_string());
-                    open.warn(format!(
-                        "{name} ({id:.12}) is larger than the limit for automatic downloads, and was not fetched"
-                    ));
-                } else if !offer.is_own
-                    && self.manager.record(offer.root).is_none_or(|it| it.state == RecordState::Gone)
-                {
-                    let destination = Destination { folder: rule.to.clone(), ..Destination::default() };
-                    let options = Options::new(Vec::new(), Replace::Versions);
-                    self.request(open, Ok(Request::GetWith { offer, destination, options }), Caller::nobody());
-                }
+            let (pending, mut handled) = (accepting::pending_offers(open.peer(), device, &rule), Vec::new());
+            if pending.is_empty() || !folder_exists(&rule.to) {
+                continue;
             }
-            if rule.handled_counter != handled_before {
+            for (id, root) in pending {
+                match accepting::decide(open, &self.manager, &rule, id) {
+                    Decision::Fetch(request) => self.request(open, Ok(request), Caller::nobody()),
+                    Decision::Skip(reason) => reason.into_iter().for_each(|text| open.warn(text)),
+                    Decision::Wait => continue,
+                    Decision::Busy => break,
+                    Decision::Stuck => {
+                        self.is_accepting_stuck = true;
+                        break;
+                    }
+                }
+                handled.push((id, root));
+            }
+            if !handled.is_empty() {
+                accepting::mark_handled(open.peer(), device, &mut rule, &handled);
                 open.update_accept_rule(rule);
             }
+        }
+        if self.is_accepting_stuck && !was_stuck {
+            open.warn("accepted offers cannot start: too many downloads wait for their files. Delete some".to_owned());
         }
     }
 
@@ -189,11 +199,16 @@ impl Downloads {
         open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
     }
 
-    fn current_version<'a>(&self, open: &'a OpenPool, record: &DownloadRecord) -> Option<(EntryId, &'a FileOffer)> {
+    fn current_version<'a>(
+        &self,
+        open: &'a OpenPool,
+        root: Root,
+        record: &DownloadRecord,
+    ) -> Option<(EntryId, &'a FileOffer)> {
         // The mirror fetches a new version into a folder of its own.
         let is_mirrored = open.mirror.as_ref().is_some_and(|mirror| mirror.contains(record));
         (self.follows_versions && record.is_unfinished() && !is_mirrored)
-            .then(|| offer_versions::current_version(open.peer(), record))?
+            .then(|| offer_versions::current_version(open.peer(), root, record))?
     }
 
     /// Requests the new versions of the superseded downloads that have become idle. Returns whether there were any.
@@ -202,7 +217,7 @@ impl Downloads {
         let is_any_due = !due.is_empty();
         for (root, callers) in due {
             let request = self.manager.record(root).and_then(|record| {
-                let (id, offer) = self.current_version(open, record)?;
+                let (id, offer) = self.current_version(open, root, record)?;
                 let (destination, options) = (record.destination.clone(), record.options.clone());
                 Some(Request::GetWith { offer: Offer::new(open.peer(), id, offer), destination, options })
             });
@@ -229,8 +244,8 @@ impl Downloads {
         let mut matching =
             self.manager.records().filter(|(root, _)| root.to_string().starts_with(&prefix.to_ascii_lowercase()));
         let only_match = matching.next().filter(|_| matching.next().is_none());
-        let new =
-            only_match.and_then(|(_, record)| Some((self.current_version(open, record)?, record.options.clone())));
+        let new = only_match
+            .and_then(|(root, record)| Some((self.current_version(open, root, record)?, record.options.clone())));
         let ((id, offer), options) =
             new.ok_or_else(|| offer_versions::explain_replacement(open.peer(), prefix, error))?;
         Ok((Offer::new(open.peer(), id, offer), Some(options)))
@@ -259,7 +274,8 @@ impl Downloads {
 
     /// Reports the open offers to the download manager. Call it whenever an offer is withdrawn.
     pub fn offers_changed(&mut self, open: &OpenPool) {
-        let superseded = self.manager.records().filter(|(_, record)| self.current_version(open, record).is_some());
+        let superseded =
+            self.manager.records().filter(|(root, record)| self.current_version(open, *root, record).is_some());
         let offered = open.peer().offers().into_iter().map(|(_, offer)| offer.manifest_root);
         let offered = offered.chain(superseded.map(|(root, _)| root)).collect();
         self.input(open, ManagerInput::OpenOffers(offered));
@@ -338,6 +354,13 @@ impl Downloads {
             Ok((offer, destination, _)) if options.only.is_empty() || offer.is_own => {
                 self.request(open, Ok(Request::GetWith { offer, destination, options }), caller)
             }
+            // The download would take over the mirror's record, and nobody would serve the other files.
+            Ok((offer, ..))
+                if self.mirror_copy(open, offer.root).is_some() && open.peer().seeders_in_reach(offer.root) == 1 =>
+            {
+                let text = "only this device's mirror has it now. Get all its files, so that the others still can";
+                caller.answer(Err(ApiError::new(ErrorCode::Unavailable, text)))
+            }
             Ok((offer, destination, _)) => self.request_manifest(
                 open,
                 offer.clone(),
@@ -363,17 +386,7 @@ impl Downloads {
         let (mut offer, options) = self.resolve(open, offer, view::find_offer_to_get(open.peer(), offer))?;
         // The sender of a paused offer lacks some of its content, which others may have.
         offer.is_own &= !open.paused_offers.contains_key(&offer.root);
-        // The download would take over the mirror's record, and nobody would serve the files.
-        if let Some((mirror, record)) = open.mirror.as_ref().zip(self.manager.record(offer.root))
-            && mirror.contains(record)
-            && record.destination.folder != to
-            && open.peer().serves(offer.root)
-            && open.peer().seeders_in_reach(offer.root) == 1
-        {
-            let text =
-                format!("only this device's mirror has it now. Copy it from {}", record.destination.folder.display());
-            return Err(ApiError::new(ErrorCode::Unavailable, text));
-        }
+
         Ok((offer, Destination { folder: to, hidden: allow.hidden, executable: allow.executable }, options))
     }
 
@@ -405,10 +418,22 @@ impl Downloads {
         Ok(Reply::Downloads(rows.collect()))
     }
 
+    /// Returns the record of a whole copy in the mirror.
+    fn mirror_copy(&self, open: &OpenPool, root: Root) -> Option<&DownloadRecord> {
+        let (mirror, record) = open.mirror.as_ref().zip(self.manager.record(root))?;
+        (mirror.contains(record) && record.seedable().is_some() && open.peer().serves(root)).then_some(record)
+    }
+
     fn request(&mut self, open: &OpenPool, request: Result<Request, ApiError>, caller: Caller) {
         self.drop_gone_callers(open);
         match request {
             Ok(request) => {
+                self.mirrored.retain(|root, _| self.manager.record(*root).is_some_and(DownloadRecord::is_unfinished));
+                if let Request::Get { offer, .. } | Request::GetWith { offer, .. } = &request
+                    && let Some(record) = self.mirror_copy(open, offer.root).cloned()
+                {
+                    self.mirrored.insert(offer.root, record);
+                }
                 self.last_request += 1;
                 let id = RequestId(self.last_request);
                 self.callers.insert(id, caller);
@@ -436,8 +461,8 @@ impl Downloads {
         match &update {
             DownloadUpdate::Failed(DownloadFailure::Withdrawn) => {
                 let watchers = self.manager.watchers(transfer);
-                let superseded =
-                    watchers.filter(|it| it.record.is_some_and(|it| self.current_version(open, it).is_some()));
+                let superseded = watchers
+                    .filter(|it| it.record.is_some_and(|record| self.current_version(open, it.root, record).is_some()));
                 let root = superseded.map(|it| it.root);
                 if let Some(it) = superseded.filter(|it| self.manager.running().any(|root| root == it.root)) {
                     let callers = it.requests.iter().filter_map(|request| self.callers.remove(request));

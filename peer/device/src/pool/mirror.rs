@@ -62,7 +62,12 @@ impl Mirror {
             |root| manager.record(root).is_some_and(|it| it.state == RecordState::Finished) && peer.serves(root);
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
-            let is_users = record.is_some_and(|it| !self.contains(it) && it.state != RecordState::Gone);
+            // The user's own download stands in for a copy, until its files are edited or moved.
+            let is_spent = |it: &DownloadRecord| {
+                it.state == RecordState::Gone
+                    || (it.seedable().is_some() && manager.is_idle(root) && !peer.serves(root))
+            };
+            let is_users = record.is_some_and(|it| !self.contains(it) && !is_spent(it));
             let is_wanted = !is_own(root) && !view::is_blocked(peer, id) && !peer.log().is_late(id);
             if !is_users && (is_wanted || is_complete(root)) && peer.log().whisper_info(id).is_none() {
                 let bytes = disk_bytes(offer.size_bytes, offer.file_count);
@@ -81,10 +86,11 @@ impl Mirror {
         let held: BTreeMap<Root, u64> = records.iter().map(|&(root, record)| (root, size(root, record))).collect();
         // An earlier version stays until its successor is here.
         for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
-            let is_awaited =
-                offer_versions::current_version(peer, record).is_some_and(|(_, new)| !peer.serves(new.manifest_root));
+            let is_awaited = offer_versions::current_version(peer, root, record)
+                .is_some_and(|(_, new)| !peer.serves(new.manifest_root));
+            let is_merging = record.offer.is_some_and(|id| peer.log().ids_of_offer(id, root).is_empty());
             // Without the cluster, a withdrawal may come from a device that is revoked already.
-            if is_awaited || !peer.is_attached() {
+            if is_awaited || is_merging || !peer.is_attached() {
                 candidates.push(Candidate { root, bytes: held[&root], is_available: false, is_complete: true });
             }
         }
@@ -134,7 +140,7 @@ impl Mirror {
                         && !peer.directory().same_account(other.device, id.device)
                 })
             };
-            match offer.is_some_and(|id| is_erased(peer, id) && !is_also_anothers(id)) {
+            match offer.is_some_and(|id| is_erased(peer, id, root) && !is_also_anothers(id)) {
                 _ if self.limit.is_none() => Some(Request::Delete(root)),
                 true => peer.is_attached().then_some(Request::Delete(root)),
                 false => Some(Request::Retire(root)),
@@ -144,11 +150,20 @@ impl Mirror {
     }
 }
 
-/// Returns whether an offer was retracted or has expired.
-pub(super) fn is_erased(peer: &Peer, id: EntryId) -> bool {
-    peer.log().offer(id).is_none()
-        && peer.log().is_withdrawn(peer.directory(), id)
-        && peer.log().entry(id).is_some_and(|it| it.kind == Kind::FileOffer && it.is_dropped())
+/// Returns whether the offer of `root` that had this id was retracted or has expired, and was not sent again.
+pub(super) fn is_erased(peer: &Peer, id: EntryId, root: Root) -> bool {
+    let (log, mut ids) = (peer.log(), peer.log().ids_of_offer(id, root));
+    ids.retain(|id| log.kind(*id) != Some(Kind::Whisper));
+    let is_dropped = |id: &EntryId| {
+        log.offer(*id).is_none()
+            && log.is_withdrawn(peer.directory(), *id)
+            && log
+                .entry(*id)
+                .is_some_and(|it| it.kind == Kind::Later || (it.kind == Kind::FileOffer && it.is_dropped()))
+    };
+    !ids.is_empty()
+        && ids.iter().all(is_dropped)
+        && log.later_offers_of(id, root).all(|it| log.whisper_info(it).is_some())
 }
 
 fn disk_bytes(size_bytes: u64, files: u32) -> u64 {

@@ -27,9 +27,11 @@
 //! | `file_lists`, `offer_versions` | an offer's files; past offers and their versions |
 //! | `followed` | the offers whose changes go out unasked |
 //! | `uploads`, `transfer_settings` | who fetches from this device; rate limits and accepted devices |
+//! | `accepting` | which offers of accepted devices to download |
 //! | `mirror`, `mirror_plan` | downloads all offers within a disk limit, to serve them |
 //! | `board`, `board_watchers`, `svg` | the board: requests, long polling, export |
 
+mod accepting;
 mod api_clients;
 mod board;
 mod board_watchers;

@@ -6,7 +6,7 @@ use rockpool_peer_core::{EntryId, FileOffer, Manifest, Peer, Root};
 use super::view;
 use crate::api::{ApiError, PastOffer};
 
-/// The most earlier downloads that one download examines.
+/// The most earlier downloads that one download examines only to copy from them.
 const EARLIER_DOWNLOADS_MAX: usize = 16;
 
 /// An idle download of other content with the same name and author.
@@ -19,14 +19,36 @@ pub struct EarlierDownload {
     pub is_replaced: bool,
 }
 
-pub(super) fn later_versions(peer: &Peer, offer: EntryId) -> impl Iterator<Item = EntryId> {
+fn later_versions(peer: &Peer, offer: EntryId) -> impl Iterator<Item = EntryId> {
     std::iter::successors(peer.next_version(offer), |id| peer.next_version(*id))
 }
 
+/// Returns a download's offer and, if that is closed, the entries that have sent the same files again.
+fn offers_of(peer: &Peer, root: Root, record: &DownloadRecord) -> Vec<EntryId> {
+    let log = peer.log();
+    let mut ids = record.offer.map(|id| log.ids_of_offer(id, root)).unwrap_or_default();
+    if let Some(&first) = ids.first()
+        && !ids.iter().any(|id| is_open(peer, *id))
+    {
+        ids.extend(log.later_offers_of(first, root).filter(|id| log.whisper_info(*id).is_some() == record.whispered));
+    }
+    ids
+}
+
+pub(super) fn is_earlier_version(peer: &Peer, root: Root, record: &DownloadRecord, of: EntryId) -> bool {
+    offers_of(peer, root, record).into_iter().any(|old| later_versions(peer, old).any(|id| id == of))
+}
+
 /// Returns the open offer that has replaced a download's offer.
-pub(super) fn current_version<'a>(peer: &'a Peer, record: &DownloadRecord) -> Option<(EntryId, &'a FileOffer)> {
-    let id = later_versions(peer, record.offer?).last().filter(|id| is_open(peer, *id))?;
-    Some((id, peer.log().offer(id).filter(|offer| offer.name == record.name)?))
+pub(super) fn current_version<'a>(
+    peer: &'a Peer,
+    root: Root,
+    record: &DownloadRecord,
+) -> Option<(EntryId, &'a FileOffer)> {
+    offers_of(peer, root, record).into_iter().find_map(|old| {
+        let id = later_versions(peer, old).last().filter(|id| is_open(peer, *id))?;
+        Some((id, peer.log().offer(id).filter(|offer| offer.name == record.name)?))
+    })
 }
 
 /// Adds the newest version's id to the error for an offer that was not found because it has been replaced.
@@ -65,17 +87,22 @@ pub(super) fn earlier_downloads(
             && old.manifest.as_deref().is_none_or(shares_a_name)
     }));
     related.sort_by_key(|(_, old)| std::cmp::Reverse(old.began_ms));
-    let describe = |(root, old): (Root, &DownloadRecord)| {
-        let is_version = || old.offer.is_some_and(|old| later_versions(peer, old).any(|id| id == offer));
+    let ids = peer.log().ids_of_offer(offer, manifest.root());
+    let describe = |(index, (root, old)): (usize, (Root, &DownloadRecord))| {
+        let is_version = || ids.iter().any(|id| is_earlier_version(peer, root, old, *id));
         let is_replaced = old.destination.folder == new.destination.folder
             && match new.options.replace {
                 Replace::SameName => true,
                 Replace::Versions => is_version(),
                 _ => old.is_unfinished() && is_version(),
             };
-        EarlierDownload { root, record: old.clone(), is_replaced }
+        (is_replaced || index < EARLIER_DOWNLOADS_MAX).then(|| EarlierDownload {
+            root,
+            record: old.clone(),
+            is_replaced,
+        })
     };
-    related.into_iter().take(EARLIER_DOWNLOADS_MAX).map(describe).collect()
+    related.into_iter().enumerate().filter_map(describe).collect()
 }
 
 /// Returns the offers whose names or captions contain all `words`, newest first.

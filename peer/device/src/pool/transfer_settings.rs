@@ -65,12 +65,18 @@ impl OpenPool {
         if !to.has_root() {
             return Err(ApiError::new(ErrorCode::Invalid, format!("{} is not absolute", to.display())));
         }
-        let rule = |device: DeviceId| AcceptRule {
-            pool_id: self.pool.to_string(),
-            device_id: device.to_string(),
-            to: to.to_owned(),
-            max_bytes,
-            handled_counter: self.peer().log().have_of(device),
+        let existing = self.accept_rules();
+        let rule = |device: DeviceId| match existing.iter().find(|(it, _)| *it == device) {
+            // The offers that still wait go to the new folder.
+            Some((_, rule)) => AcceptRule { to: to.to_owned(), max_bytes, ..rule.clone() },
+            None => AcceptRule {
+                pool_id: self.pool.to_string(),
+                device_id: device.to_string(),
+                to: to.to_owned(),
+                max_bytes,
+                handled_counter: self.peer().log().have_of(device),
+                handled: Default::default(),
+            },
         };
         let rules: Vec<AcceptRule> = self.find_devices(from)?.into_iter().map(rule).collect();
         self.change_transfer_settings(|it| rules.into_iter().for_each(|rule| put_rule(it, rule)))?;
@@ -113,8 +119,8 @@ impl OpenPool {
 
     /// Returns whether a mirror must keep nothing of an offer, not even in the trash.
     #[doc(hidden)]
-    pub fn must_erase_copies_of(&self, offer: EntryId) -> bool {
-        self.peer().is_attached() && super::mirror::is_erased(self.peer(), offer)
+    pub fn must_erase_copies_of(&self, offer: EntryId, root: Root) -> bool {
+        self.peer().is_attached() && super::mirror::is_erased(self.peer(), offer, root)
     }
 
     pub(super) fn handle_mirror_request(&mut self, disk_bytes: Option<u64>) -> Result<Reply, ApiError> {

@@ -1,5 +1,6 @@
 //! Tests with several daemons in one process, using real links on loopback and a fake cluster.
 
+mod accepting;
 mod backup;
 mod chat;
 mod damaged_home;

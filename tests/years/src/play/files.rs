@@ -32,10 +32,7 @@ impl Play<'_> {
             Files::Withdraw => return self.withdraw(device, choice),
             Files::Get | Files::Replace => return self.get(device, act == Files::Replace, choice),
             Files::DropDownload => return self.drop_download(device, choice),
-            Files::Accept if choice < 110 => {
-                json!({ "kind": "accept_offers", "from": NAMES[other], "to": folder.join("inbox"), "max_bytes": 1 << 30 })
-            }
-            Files::Accept => json!({ "kind": "stop_accepting", "from": NAMES[other] }),
+            Files::Accept => return self.accept(device, other, choice < 110),
             Files::Mirror if choice < 110 => {
                 self.model.devices[device].has_small_mirror |= choice >= 80;
                 json!({ "kind": "mirror", "disk_bytes": if choice < 80 { 1 << 30 } else { 40_000 } })
@@ -47,6 +44,23 @@ impl Play<'_> {
             }
         };
         self.ask(device, request).map(drop)
+    }
+
+    fn accept(&mut self, device: Device, from: Person, is_on: bool) -> Result<()> {
+        let (from, to) = (NAMES[from], self.folder(device).join("inbox"));
+        let request = match is_on {
+            true => json!({ "kind": "accept_offers", "from": from, "to": to, "max_bytes": 1 << 30 }),
+            false => json!({ "kind": "stop_accepting", "from": from }),
+        };
+        let before = std::mem::take(&mut self.model.devices[device].accepts);
+        if let Some(Reply::TransferSettings(settings)) = self.ask(device, request)? {
+            let senders = (0..self.model.devices.len()).filter(|sender| {
+                settings.accepted.iter().any(|it| it.device.device_id == self.model.devices[*sender].id)
+            });
+            let first_post = |sender| before.get(&sender).copied().unwrap_or(self.model.posts.len());
+            self.model.devices[device].accepts = senders.map(|it| (it, first_post(it))).collect();
+        }
+        Ok(())
     }
 
     /// Tells the model that the user has given up these files.
@@ -154,6 +168,8 @@ impl Play<'_> {
         if choice % 10 == 8 {
             self.ask(device, json!({ "kind": "prefer", "offer": offer.id, "first": true }))?;
         }
+        // The user's own choice of files settles an offer.
+        self.model.devices[device].accepts.retain(|_, _| only.is_empty());
         let kind = if replace || !only.is_empty() { "get_selected" } else { "get" };
         let reply =
             self.ask(device, json!({ "kind": kind, "offer": offer.id, "to": to, "only": only, "replace": replace }))?;
@@ -169,6 +185,7 @@ impl Play<'_> {
 
     fn drop_download(&mut self, device: Device, choice: usize) -> Result<()> {
         let Some(download) = pick(self.downloads(device)?, choice) else { return Ok(()) };
+        self.model.devices[device].accepts.clear();
         if choice < 60 {
             return self
                 .ask(device, json!({ "kind": "cancel", "offer": download.offer, "discard": choice < 30 }))

@@ -201,6 +201,7 @@ impl Play<'_> {
             // Files without records go to the trash.
             self.model.devices[device].may_trash_mirror = true;
         }
+        self.model.devices[device].accepts.clear();
         (self.model.devices[device].posts, self.model.devices[device].was_rolled_back) = (posts, true);
         Ok(())
     }

@@ -273,14 +273,17 @@ impl Play<'_> {
     }
 
     fn check_downloads_rest(&mut self, device: Device) -> Result<()> {
-        for download in self.downloads(device)? {
+        let downloads = self.downloads(device)?;
+        for download in &downloads {
             ensure!(
                 download.state != DownloadState::Running,
                 "rule 5: d{device} shows {} as running for ever",
                 download.name
             );
         }
-        Ok(())
+        let home = self.folder(device).join("home");
+        let listed = downloads.iter().filter(|it| it.state != DownloadState::Finished || !it.to.starts_with(&home));
+        self.model.check_accepted(device, &self.sights[&device], &Vec::from_iter(listed.map(|it| &*it.offer)))
     }
 }
 

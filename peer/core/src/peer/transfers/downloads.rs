@@ -119,6 +119,7 @@ impl Downloads {
         offer: EntryId,
         file_offer: &FileOffer,
         journal: Option<DownloadJournal>,
+        served: Option<&Arc<Manifest>>,
     ) -> Result<DownloadId, Refusal> {
         if self.running.len() >= DOWNLOADS_MAX {
             return Err(Refusal::TooMany { what: "downloads", max: DOWNLOADS_MAX });
@@ -132,7 +133,7 @@ impl Downloads {
                 download.serve_others();
             }
         }
-        if let Some(manifest) = self.recent_manifest(file_offer.manifest_root) {
+        if let Some(manifest) = self.recent_manifest(file_offer.manifest_root).or(served) {
             download.start_with_manifest(manifest.clone());
         }
         self.running.insert(id, (offer, download));

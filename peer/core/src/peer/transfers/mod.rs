@@ -296,7 +296,8 @@ impl Transfers {
         offer: EntryId,
         journal: Option<DownloadJournal>,
     ) -> Result<DownloadId, Refusal> {
-        self.downloads.start(ctx, offer, find_offer(ctx, offer)?, journal)
+        let file_offer = find_offer(ctx, offer)?;
+        self.downloads.start(ctx, offer, file_offer, journal, self.seeding.public_manifest(file_offer.manifest_root))
     }
 
     /// Advances the searches for seeders, and returns the devices that downloads want direct links to; `None` if that

@@ -50,6 +50,10 @@ impl Seeding {
         self.seeder.manifest(root).is_some()
     }
 
+    pub(super) fn public_manifest(&self, root: Root) -> Option<&Arc<Manifest>> {
+        self.seeder.manifest(root).filter(|_| self.seeds_publicly(root))
+    }
+
     pub(super) fn seeds_publicly(&self, root: Root) -> bool {
         self.public.contains(&root)
     }

@@ -1,0 +1,115 @@
+//! Decides which offers of accepted devices to download, and when.
+//!
+//! A rule records each offer that it has handled with its content, since offers become ready in any order, and a sender's
+//! restore gives their counters to other entries.
+
+use std::collections::BTreeSet;
+
+use rockpool_peer_core::downloads::{
+    Destination, DownloadManager, DownloadRecord, Offer, Options, RecordState, Replace, Request,
+};
+use rockpool_peer_core::names::sanitize_file_name;
+use rockpool_peer_core::{EntryId, Peer, Root};
+use rockpool_proto::DeviceId;
+use rockpool_proto::limits::OFFERS_PER_DEVICE_MAX;
+
+use super::open::OpenPool;
+use super::{offer_versions, view};
+use crate::api::ApiError;
+use crate::home::transfers::AcceptRule;
+
+/// The number of downloads with a source at which accepted offers wait.
+const BUSY_DOWNLOADS_MAX: usize = 16;
+/// The same, counting those without a source. It leaves room for the user's own.
+const DOWNLOADS_MAX: usize = 48;
+
+/// What to do about an offer.
+pub(super) enum Decision {
+    Fetch(Request),
+    /// Never fetch it, and perhaps say why.
+    Skip(Option<String>),
+    /// Ask again later. Other offers may go first.
+    Wait,
+    /// No offer can start until a download ends.
+    Busy,
+    /// Likewise, but no download makes progress.
+    Stuck,
+}
+
+/// Returns a device's open offers that its rule has not handled, oldest first.
+pub(super) fn pending_offers(peer: &Peer, device: DeviceId, rule: &AcceptRule) -> Vec<(EntryId, Root)> {
+    let is_handled = |id: EntryId, root: Root| {
+        let key = content_key(root);
+        let mut same = rule.handled.iter().filter(|(_, content)| *content == key);
+        same.any(|&(counter, _)| peer.log().ids_of_offer(EntryId { device, counter }, root).contains(&id))
+    };
+    let mut offers = Vec::from_iter(peer.offers().into_iter().map(|(id, offer)| (id, offer.manifest_root)));
+    offers.retain(|&(id, root)| {
+        (id.device == device && id.counter > rule.handled_counter && !is_handled(id, root))
+            && !view::is_blocked(peer, id)
+            && !peer.log().is_late(id)
+    });
+    offers
+}
+
+/// Records these offers, and folds the oldest records into the rule's counter.
+pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule, offers: &[(EntryId, Root)]) {
+    rule.handled.extend(offers.iter().map(|(id, root)| (id.counter, content_key(*root))));
+    let first_pending = pending_offers(peer, device, rule).iter().map(|(id, _)| id.counter).min().unwrap_or(u64::MAX);
+    let surplus = rule.handled.iter().rev().skip(OFFERS_PER_DEVICE_MAX);
+    if let Some(last) = surplus.map(|(counter, _)| *counter).find(|counter| *counter < first_pending) {
+        rule.handled_counter = last;
+        rule.handled.retain(|(counter, _)| *counter > last);
+    }
+}
+
+fn content_key(root: Root) -> String {
+    format!("{:.16}", root.to_string())
+}
+
+pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule: &AcceptRule, id: EntryId) -> Decision {
+    let peer = open.peer();
+    let Some(offer) = peer.log().offer(id).map(|it| Offer::new(peer, id, it)).filter(|it| !it.is_own) else {
+        return Decision::Skip(None);
+    };
+    if offer.size_bytes > rule.max_bytes {
+        let (name, id) = (sanitize_file_name(offer.name.as_bytes()), offer.root.to_string());
+        let text = format!("{name} ({id:.12}) is larger than the limit for automatic downloads, and was not fetched");
+        return Decision::Skip(Some(text));
+    }
+    let is_mirrored = |it: &DownloadRecord| open.mirror.as_ref().is_some_and(|mirror| mirror.contains(it));
+    // The user may have deleted the files since.
+    let is_sent_again = |it: &DownloadRecord| {
+        it.state == RecordState::Finished
+            && it.destination.folder == rule.to
+            && it.options.only.is_empty()
+            && it.offer != Some(id)
+    };
+    let record = manager.record(offer.root).filter(|it| it.state != RecordState::Gone);
+    if record.is_some_and(|it| !is_mirrored(it) && !is_sent_again(it)) {
+        return Decision::Skip(None);
+    }
+    let has_source = |root, id: Option<EntryId>| {
+        id.is_some_and(|id| peer.present().contains(&id.device)) || peer.seeders_in_reach(root) > 0
+    };
+    let running = BTreeSet::from_iter(manager.running());
+    // An offer that nobody can supply is listed as a waiting download only while there is plenty of room.
+    if !has_source(offer.root, Some(id)) && (record.is_some() || running.len() >= BUSY_DOWNLOADS_MAX) {
+        return Decision::Wait;
+    }
+    let is_busy = |root: &&Root| {
+        !peer.is_download_waiting(**root) && has_source(**root, manager.record(**root).and_then(|it| it.offer))
+    };
+    match (running.iter().filter(is_busy).count(), running.len()) {
+        (0, DOWNLOADS_MAX..) => return Decision::Stuck,
+        (BUSY_DOWNLOADS_MAX.., _) | (_, DOWNLOADS_MAX..) => return Decision::Busy,
+        _ => {}
+    }
+    // The mirror's download, or that of an earlier version, must end first, so that this one can build on it.
+    let mut active = manager.records().filter(|(root, _)| !manager.is_idle(*root));
+    if active.any(|(root, old)| root == offer.root || offer_versions::is_earlier_version(peer, root, old, id)) {
+        return Decision::Wait;
+    }
+    let destination = Destination { folder: rule.to.clone(), ..Destination::default() };
+    Decision::Fetch(Request::GetWith { offer, destination, options: Options::new(Vec::new(), Replace::Versions) })
+}

@@ -1,0 +1,97 @@
+//! Tests of automatic downloads where they meet versions, mirrors and each other.
+
+use super::*;
+
+async fn accepting_pair(hub: &Hub) -> (TestDevice, TestDevice) {
+    let (ann, bob) = open_pair(hub).await;
+    bob.expect(&["accept", "ann", "--to", "in"], 0, &[]).await;
+    (ann, bob)
+}
+
+async fn send_text_file(device: &TestDevice, path: &str, text: &str) -> String {
+    write_files(device.folder(), &[(path, text)]);
+    device.offer(&device.folder().join(path.split('/').next().unwrap())).await.id
+}
+
+async fn wait_for_file(device: &TestDevice, path: &str, text: &str) {
+    wait_until(async || fs::read_to_string(device.folder().join(path)).is_ok_and(|it| it == text)).await;
+}
+
+async fn wait_for_mirrored(device: &TestDevice, count: u64) {
+    let ask = || device.send_request(Request::Mirror { disk_bytes: None });
+    wait_until(async || matches!(ask().await, Ok(Reply::Mirror(it)) if it.offers == count)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn downloads_without_a_source_hold_up_no_others() {
+    let hub = Hub::start().await;
+    let ((mut ann, mut bob), cleo) = (accepting_pair(&hub).await, TestDevice::open(&hub, "cleo").await);
+    bob.wait_for_links(2).await;
+    bob.expect(&["accept", "cleo", "--to", "in"], 0, &[]).await;
+    bob.close().await;
+    for number in 0..20 {
+        send_text_file(&ann, &format!("photo{number}"), "old").await;
+    }
+    wait_until(async || cleo.offers().await.len() == 20).await;
+    ann.close().await;
+    bob.reopen(&hub).await;
+    wait_until(async || bob.offers().await.len() == 20).await;
+    send_text_file(&cleo, "new", "1").await;
+    wait_for_file(&bob, "in/new", "1").await;
+    ann.reopen(&hub).await;
+    wait_for_file(&bob, "in/photo19", "old").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_that_is_sent_again_arrives_again_and_is_replaced_by_its_next_version() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = accepting_pair(&hub).await;
+    let offer = send_text_file(&ann, "doc", "1").await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
+    fs::remove_file(bob.folder().join("in/doc")).unwrap();
+    ann.expect(&["withdraw", &offer], 0, &[]).await;
+    send_text_file(&ann, "doc", "1").await;
+    wait_for_file(&bob, "in/doc", "1").await;
+
+    bob.close().await;
+    ann.expect(&["withdraw", &offer], 0, &[]).await;
+    send_text_file(&ann, "doc", "1").await;
+    send_text_file(&ann, "doc", "22").await;
+    bob.reopen(&hub).await;
+    wait_for_file(&bob, "in/doc", "22").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oldest_file_of_a_growing_folder_is_replaced() {
+    let hub = Hub::start().await;
+    let (ann, bob) = accepting_pair(&hub).await;
+    for number in 0..18 {
+        send_text_file(&ann, &format!("camera/{number}"), "old").await;
+        wait_for_file(&bob, &format!("in/camera/{number}"), "old").await;
+    }
+    send_text_file(&ann, "camera/0", "edited").await;
+    wait_for_file(&bob, "in/camera/0", "edited").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirrored_file_reaches_the_inbox_and_is_mirrored_again_when_edited() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = accepting_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    fs::remove_dir(bob.folder().join("in")).unwrap();
+    send_text_file(&ann, "doc", "1").await;
+    wait_for_mirrored(&bob, 1).await;
+    ann.close().await;
+    bob.close().await;
+    fs::create_dir(bob.folder().join("in")).unwrap();
+    bob.reopen(&hub).await;
+    wait_for_file(&bob, "in/doc", "1").await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
+
+    bob.close().await;
+    write_files(bob.folder(), &[("in/doc", "edited")]);
+    ann.reopen(&hub).await;
+    bob.reopen(&hub).await;
+    wait_for_mirrored(&bob, 1).await;
+    assert_eq!(list_files(&bob.folder().join("in")), ["doc=edited"]);
+}
