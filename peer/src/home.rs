@@ -5,6 +5,7 @@
 //!     device.key             the device's secret keys, 0600; enough to impersonate it
 //!     account.key            the account's id and secret, 0600; enough to add devices to the account
 //!     revoked.json           replaces both keys once the device is revoked; enough to read its history, 0600
+//!     deleted.json           records that the account was deleted
 //!     authorities.json       fingerprints of the cluster's other CAs, once it has rotated one
 //!     server.json            addresses of the cluster's nodes and the CA certificate to trust
 //!     session.json           account, device, tokens, 0600

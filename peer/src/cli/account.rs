@@ -6,6 +6,7 @@ pub(super) mod recovery;
 pub(super) mod revoke;
 
 use super::secret::PasswordArgs;
+use super::stranded::{self, Departure};
 use super::{Context, pasted, pools, print};
 use crate::api::{ApiError, ErrorCode};
 use crate::client::{Cluster, DeviceIdentity, Invite, add_server, cluster_of, host_name};
@@ -142,8 +143,9 @@ pub(super) async fn login(context: &Context, args: LoginArgs) -> Result<(), ApiE
 }
 
 pub(super) async fn logout(context: &Context) -> Result<(), ApiError> {
+    let stranded = stranded::deliver_or_warn(context, Departure::LogOut).await;
     cluster_of(&context.home)?.logout().await?;
-    context.print(&json!({ "logged_out": true }), |_| {
+    context.print(&stranded.add_to(json!({ "logged_out": true })), |_| {
         say!("Logged out. Keys and history stay in {}", context.home.root().display())
     });
     Ok(())

@@ -200,7 +200,12 @@ pub(super) async fn print_history(context: &Context, args: HistoryArgs) -> Resul
 
 pub(super) async fn withdraw_offer(context: &Context, args: WithdrawArgs) -> Result<(), ApiError> {
     uploads::confirm_cutting_off(context, Some(&args.offer), args.yes).await?;
-    request_and_print_done(context, Request::Withdraw { offer: args.offer }, "Withdrawn").await
+    request_and_print_done(context, Request::Withdraw { offer: args.offer }, "Withdrawn").await?;
+    delivery::note_if_alone(context).await;
+    if !context.json {
+        note!("A device that has the files, such as a mirror, serves them until the withdrawal reaches it.");
+    }
+    Ok(())
 }
 
 pub(super) async fn cancel_download(context: &Context, args: CancelArgs) -> Result<(), ApiError> {

@@ -22,6 +22,7 @@ const MAILBOX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The messages per request when `receipts` looks for its message's mark.
 const HISTORY_PAGE_MESSAGES: usize = 200;
+pub(super) const ALSO_COUNTED: &str = "(edits, retractions and withdrawals count too)";
 
 #[derive(Args, Debug)]
 pub(super) struct ReceiptsArgs {
@@ -119,7 +120,7 @@ pub(super) async fn undelivered(home: &HomeFolder) -> usize {
     }
 }
 
-async fn ask(home: &HomeFolder, request: Request) -> Option<Reply> {
+pub(super) async fn ask(home: &HomeFolder, request: Request) -> Option<Reply> {
     LocalClient::try_connect(home).await.ok()??.request_and_wait(request, drop).await.ok()
 }
 
@@ -132,7 +133,7 @@ async fn is_mailbox_busy(home: &HomeFolder) -> bool {
 }
 
 /// Counts the undelivered messages, after giving linked devices and the mailbox a moment to confirm them.
-async fn undelivered_after_wait(home: &HomeFolder) -> usize {
+pub(super) async fn undelivered_after_wait(home: &HomeFolder) -> usize {
     let began = Instant::now();
     loop {
         // The count comes last, so that it includes an exchange that has just ended.
@@ -141,6 +142,18 @@ async fn undelivered_after_wait(home: &HomeFolder) -> usize {
         let count = undelivered(home).await;
         if count == 0 || !may_fall {
             return count;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Gives a pool that has just opened time to reach the cluster and hand everything to its mailbox.
+pub(super) async fn wait_for_mailbox(home: &HomeFolder) {
+    let began = Instant::now();
+    while began.elapsed() < 2 * MAILBOX_WAIT {
+        let is_connected = matches!(ask(home, Request::Status).await, Some(Reply::Status(it)) if it.cluster_connected);
+        if is_connected && undelivered(home).await == 0 {
+            return;
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -192,10 +205,7 @@ pub(super) async fn wait_for_delivery(context: &Context, signals: &mut Signals) 
 }
 
 fn leaving_text(count: usize) -> String {
-    format!(
-        "{} (edits and retractions count too), and cannot be delivered until you open this pool again",
-        undelivered_text(count)
-    )
+    format!("{} {ALSO_COUNTED}, and cannot be delivered until you open this pool again", undelivered_text(count))
 }
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("device.key", "The device's secret keys. Without the file, `login` makes this a new device"),
     ("account.key", "The account's secret key"),
     ("revoked.json", "Replaces the two key files once the device is revoked"),
+    ("deleted.json", "Records that the account was deleted"),
     ("session.json", "Login tokens"),
     ("password-form.json", "Whether to try a password with its surrounding space first"),
     ("resync.json, POOL.fork", "A ticket for getting back in after a restore of the cluster, and a pool's fork"),

@@ -94,6 +94,7 @@ mod signals;
 mod slash;
 mod stored;
 mod stored_pools;
+mod stranded;
 mod text_arguments;
 mod transfer_settings;
 mod trash;

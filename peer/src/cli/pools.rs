@@ -3,6 +3,7 @@
 use super::account::guests::cluster_of_invite;
 use super::durations::{RetentionPeriod, parse_duration};
 use super::known_pools::{find_pool, id_bytes};
+use super::stranded::{self, Departure};
 use super::{Context, confirm, local_client, mailbox, members, pasted, print, settings, stored_pools};
 use crate::api::{ApiError, ErrorCode};
 use crate::client::cluster_of;
@@ -262,10 +263,11 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
                 1 => format!("Leave {name}? You are its only member, so nobody can invite you back."),
                 _ => format!("Leave {name} on all your devices? You need a new invite to come back."),
             };
+            let stranded = stranded::deliver_or_warn(context, Departure::Leave(PoolId(id_bytes(&pool)?))).await;
             // Scripts are not asked.
             confirm::confirm(context, &question, yes || context.json || !std::io::stdin().is_terminal())?;
             pools::leave(&cluster, PoolId(id_bytes(&pool)?), &print::warn).await?;
-            context.print(&pool, |pool| {
+            context.print(&stranded.add_to(json!(pool)), |_| {
                 say!("You left {name}. Its history stays on this device: rockpool history --pool {:.12}", pool.pool_id);
             });
         }

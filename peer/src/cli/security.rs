@@ -2,6 +2,7 @@
 
 use super::account::recovery;
 use super::secret::{self, PasswordArgs};
+use super::stranded::{self, Departure};
 use super::{Context, print, profile};
 use crate::api::ApiError;
 use crate::client::cluster_of;
@@ -52,7 +53,8 @@ pub(super) enum AccountCommand {
 }
 
 const DELETION_NOTICE: &str = "\
-Deleted: your account, all your devices and logins, and your membership in every pool.
+Deleted: your account, all your devices and logins, your membership in every pool, and whatever of yours still waits in
+a pool's mailbox, including retractions and withdrawals.
 Not deleted: messages and files that others have, and the names and public keys of your devices, by which others check who
 wrote them. Nobody else can ever have your login name.";
 
@@ -90,9 +92,10 @@ async fn delete(context: &Context, password: PasswordArgs) -> Result<(), ApiErro
     if !context.json {
         note!("This deletes the account {} for good.\n{DELETION_NOTICE}", print::sanitize_line(&session.login_name));
     }
+    let stranded = stranded::deliver_or_warn(context, Departure::DeleteAccount).await;
     let password = password.read(false)?;
     operations::delete(&cluster, &password).await?;
-    context.print(&json!({ "deleted": true }), |_| {
+    context.print(&stranded.add_to(json!({ "deleted": true })), |_| {
         say!("The account is deleted. This device's keys and history stay in {}", context.home.root().display());
     });
     Ok(())

@@ -11,6 +11,7 @@ use rockpool_proto::PoolId;
 use serde::Serialize;
 
 use super::known_pools::id_bytes;
+use super::stranded::{self, Departure};
 use super::{Context, confirm, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request, Search};
 use crate::home::{DaemonLock, HomeFolder};
@@ -70,7 +71,7 @@ impl Snapshot {
         Ok(Snapshot { store, home: home.clone(), failure: Arc::default(), _lock: lock })
     }
 
-    fn load(&self, pool: PoolId) -> Result<StoredPool, ApiError> {
+    pub(super) fn load(&self, pool: PoolId) -> Result<StoredPool, ApiError> {
         let Some(store) = &self.store else {
             return StoredPool::load(&self.home, pool, RestoredState::default(), |_| Ok(()));
         };
@@ -229,6 +230,7 @@ pub(super) async fn erase(context: &Context, text: &str, yes: bool) -> Result<()
         true => "You stay a member, and get back only what other devices still have.",
         false => "You are not a member, so nobody will send them again.",
     };
+    let stranded = stranded::deliver_or_warn(context, Departure::Erase(pool.id)).await;
     confirm::confirm(context, &format!("Erase the messages of {name} from this device? {consequence}"), yes)?;
     match Access::get(home).await? {
         Access::Daemon(mut local) => {
@@ -242,6 +244,6 @@ pub(super) async fn erase(context: &Context, text: &str, yes: bool) -> Result<()
         }
     }
     home.erase_files_of(pool.id)?;
-    context.print(&pool, |_| say!("Erased {name} from this device"));
+    context.print(&stranded.add_to(serde_json::json!(pool)), |_| say!("Erased {name} from this device"));
     Ok(())
 }

@@ -95,7 +95,7 @@ pub enum Refusal {
     NotYourStroke,
     /// The recipient has no known device that a whisper could be encrypted to.
     #[error(
-        "nothing can be whispered to them: no such device has opened this pool yet, or it is out. Try again once one has"
+        "nothing can be whispered to them: they have left or are suspended, or no such device has opened this pool yet"
     )]
     NoReader,
     /// A reaction is empty, contains spaces or is longer than this many characters.

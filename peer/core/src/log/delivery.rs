@@ -63,12 +63,24 @@ impl MessageLog {
         (is_text && self.has_body(id) && self.has_body(message)).then_some(message)
     }
 
-    /// Returns the message or whisper of the same chain that an entry retracts. Receipts confirm only such retractions
-    /// without delay.
+    /// Returns whether an entry is a retraction or a withdrawal.
+    pub(crate) fn is_retraction(&self, id: EntryId) -> bool {
+        matches!(self.kind(id), Some(Kind::Retract | Kind::FileWithdraw))
+    }
+
+    /// Returns whether the arrival of an entry makes a reader send a receipt.
+    pub(crate) fn needs_receipt(&self, id: EntryId) -> bool {
+        self.may_hold_text(id) || self.is_retraction(id)
+    }
+
+    /// Returns the message, whisper or file offer that an entry retracts or withdraws.
     pub(crate) fn message_retracted_by(&self, id: EntryId) -> Option<EntryId> {
-        self.kind(id).filter(|kind| *kind == Kind::Retract)?;
-        let Body::Retract(target) = self.entry(id)?.body else { return None };
-        (target.device == id.device && matches!(self.kind(target), Some(Kind::Text | Kind::Whisper))).then_some(target)
+        let target = match self.is_retraction(id).then(|| self.entry(id))??.body {
+            Body::Retract(target) => target,
+            Body::FileWithdraw { counter } => EntryId { counter, ..id },
+            _ => return None,
+        };
+        matches!(self.kind(target), Some(Kind::Text | Kind::Whisper | Kind::FileOffer)).then_some(target)
     }
 
     /// Returns whether an abandoned branch of our own chain has an entry with this counter.

@@ -56,6 +56,12 @@ impl Peer {
         self.membership.is_tab(device)
     }
 
+    /// Returns whether the operator or the members' reports have suspended a device.
+    #[doc(hidden)]
+    pub fn is_suspended(&self, device: DeviceId) -> bool {
+        self.directory().is_suspended(self.roster(), device)
+    }
+
     /// Returns the devices with an open link.
     pub fn linked(&self) -> impl Iterator<Item = DeviceId> {
         self.links.linked()
@@ -100,9 +106,15 @@ impl Peer {
         self.delivery.undelivered(self.conversation())
     }
 
-    /// Returns this device's messages that have left it while their retraction has not, oldest first.
+    /// Returns the messages and file offers that others may have, while their retraction or withdrawal is only here.
     pub fn undelivered_retractions(&self) -> Vec<EntryId> {
         self.delivery.undelivered_retractions(self.conversation(), self.mailbox.counter())
+    }
+
+    /// Makes the delivery queries disregard what the mailbox held when the pool was last open.
+    #[doc(hidden)]
+    pub fn disregard_mailbox(&mut self) {
+        self.delivery.handle_mailbox_off();
     }
 
     /// Returns the devices whose users are typing.

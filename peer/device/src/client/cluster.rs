@@ -281,6 +281,7 @@ impl Cluster {
             .await
         })
         .await?;
+        self.shared.home.set_account_deleted(true);
         self.shared.home.forget_session()
     }
 
@@ -566,6 +567,11 @@ impl Cluster {
             Ok(tokens) => tokens,
             Err(status) if status.code() == Code::Unauthenticated => {
                 self.erase_keys_if_revoked().await?;
+                // Nodes give the reason only as text.
+                if status.message().starts_with("This account was deleted") {
+                    self.shared.home.set_account_deleted(true);
+                    return Err(Home::deleted_account_error());
+                }
                 let cause = format!("the login session has ended ({})", status.message());
                 let advice = format!(". Run: rockpool login {}", session.login_name);
                 return Err(ApiError::new(ErrorCode::Denied, cause).with_remedy(Remedy::LogIn, &advice));

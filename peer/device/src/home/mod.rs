@@ -7,6 +7,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
+mod deleted;
 #[doc(hidden)]
 pub mod followed;
 pub(crate) mod ignored;
@@ -170,12 +171,16 @@ impl Home {
     pub fn must_session(&self) -> Result<LoginSession, ApiError> {
         self.must_not_be_revoked()?;
         self.session()?.ok_or_else(|| {
+            if self.is_account_deleted() {
+                return Home::deleted_account_error();
+            }
             ApiError::new(ErrorCode::Denied, "nobody is logged in here")
                 .with_remedy(Remedy::LogIn, ". Run: rockpool login NAME   (or: rockpool signup NAME)")
         })
     }
 
     pub fn save_session(&self, session: &LoginSession) -> Result<(), ApiError> {
+        self.set_account_deleted(false);
         self.write_json("session.json", session)
     }
 

@@ -8,7 +8,7 @@ use rockpool_trust::Action;
 
 use super::caller::{Call, Caller, Subscriber};
 use super::machine::Pending;
-use super::naming::{find_message, find_recipient};
+use super::naming::{find_message, find_reader};
 use super::open::OpenPool;
 use super::{conversation, delivery, map, offer_versions, previews, view, votes, whisper_threads};
 use crate::api::{Allowed, ApiError, CaptionedOffer, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
@@ -55,7 +55,7 @@ impl OpenPool {
             Request::Whisper { to, text } => {
                 self.submit_message_command(conversation::whisper_command(peer, &to, &text), caller)
             }
-            Request::WhisperFiles { to, paths } => match find_recipient(peer, &to) {
+            Request::WhisperFiles { to, paths } => match find_reader(peer, &to) {
                 Ok(to) => return Some((FileRequest::Send { paths, portable: false, to: Some(to) }, caller)),
                 Err(error) => refused(error),
             },

@@ -5,7 +5,7 @@ use rockpool_peer_core::{Body, Command, Edit, EntryId, Peer, Reaction, StoredEnt
 use rockpool_text::fold;
 
 use super::mentions::mentioned_accounts;
-use super::naming::{author_filter, find_message, find_recipient};
+use super::naming::{author_filter, find_message, find_reader};
 use super::view;
 use crate::api::{ApiError, ErrorCode, Event, LINE_BYTES_MAX, Remedy, Reply, Search};
 
@@ -28,7 +28,7 @@ pub(super) fn build_text_message(peer: &Peer, typed: &str) -> Result<Text, ApiEr
 }
 
 pub(super) fn whisper_command(peer: &Peer, to: &str, typed: &str) -> Result<Command, ApiError> {
-    Ok(Command::Whisper { to: find_recipient(peer, to)?, what: WhisperContent::Text(build_text_message(peer, typed)?) })
+    Ok(Command::Whisper { to: find_reader(peer, to)?, what: WhisperContent::Text(build_text_message(peer, typed)?) })
 }
 
 pub(super) fn reply_command(peer: &Peer, message: &str, typed: &str) -> Result<Command, ApiError> {

@@ -79,6 +79,23 @@ pub(super) fn find_recipient(peer: &Peer, who: &str) -> Result<Recipient, ApiErr
     exactly_one(ids.into_iter().map(Recipient::Device), &format!("device {who}: {name} has {}", listed.join(", ")))
 }
 
+/// Finds the recipient of a whisper, and refuses one whose devices are all suspended.
+pub(super) fn find_reader(peer: &Peer, who: &str) -> Result<Recipient, ApiError> {
+    let to = find_recipient(peer, who)?;
+    let devices = match to {
+        Recipient::Device(device) => vec![device],
+        Recipient::Person(account) => {
+            let devices = peer.directory().members().filter(|it| it.account == account).flat_map(|it| &it.devices);
+            devices.filter(|it| it.revoked_at_ms.is_none()).map(|it| it.key.device_id()).collect()
+        }
+    };
+    if !devices.is_empty() && devices.iter().all(|device| peer.is_suspended(*device)) {
+        let text = format!("nothing can be whispered to {} while they are suspended", trim(who));
+        return Err(ApiError::new(ErrorCode::NotFound, text));
+    }
+    Ok(to)
+}
+
 /// Returns a test for whether a device belongs to the member called `from`. Without `from`, every device passes.
 pub(super) fn author_filter<'a>(peer: &'a Peer, from: Option<&str>) -> impl Fn(DeviceId) -> bool + use<'a> {
     let wanted = from.map(|from| member_called(peer, from).map(|member| member.account));

@@ -5,7 +5,7 @@ use rockpool_peer_core::{Command, EntryId, Manifest, OfferPreview, Peer, Recipie
 
 use super::caller::Caller;
 use super::conversation::normalize_text;
-use super::naming::{find_message, find_recipient};
+use super::naming::{find_message, find_reader};
 use super::open::OpenPool;
 use super::{transfers, view};
 use crate::api::{ApiError, CaptionedOffer, ErrorCode, Preview, Reply, Thumbnail};
@@ -17,7 +17,7 @@ impl OpenPool {
         offer: &CaptionedOffer,
         caller: &Caller,
     ) -> Result<Option<Recipient>, ApiError> {
-        let to = offer.to.as_deref().map(|to| find_recipient(self.peer(), to)).transpose()?;
+        let to = offer.to.as_deref().map(|to| find_reader(self.peer(), to)).transpose()?;
         if to.is_some() && (offer.gitignore || !offer.exclude.is_empty()) {
             return Err(ApiError::new(ErrorCode::Invalid, "a whisper cannot leave files out"));
         }

@@ -55,7 +55,20 @@ impl StoredPool {
                 }
             }
         }
+        if home.is_account_deleted() {
+            machine.peer.disregard_mailbox();
+        }
         Ok(StoredPool { machine })
+    }
+
+    /// Counts the messages, retractions and withdrawals that no other device is known to have. Those in the mailbox
+    /// count only if it is about to lose them.
+    #[doc(hidden)]
+    pub fn into_undelivered_count(mut self, is_mailbox_lost: bool) -> usize {
+        if is_mailbox_lost {
+            self.machine.peer.disregard_mailbox();
+        }
+        super::delivery::undelivered_count(self.peer())
     }
 
     /// Returns the name in the pool's ledger, if it has one.

@@ -8,6 +8,7 @@ use rockpool_device::operations::account as operations;
 
 use super::{device_json, find_device};
 use crate::api::{ApiError, ErrorCode};
+use crate::cli::stranded::{self, Departure, Stranded};
 use crate::cli::{Context, confirm, paths, print, secret};
 use crate::client::Cluster;
 use crate::home::HomeFolder;
@@ -45,6 +46,8 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
         let text = "a revoked device can't change the password. Run `rockpool password` first; nothing was changed";
         return Err(ApiError::new(ErrorCode::Invalid, text));
     }
+    let stranded =
+        if is_own { stranded::deliver_or_warn(context, Departure::Revoke).await } else { Stranded::default() };
     if is_own && may_ask {
         confirm::confirm(context, OWN_DEVICE_QUESTION, false)?;
     }
@@ -62,7 +65,7 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
     if let Some([old, new]) = &passwords {
         cluster.change_password(old, new, false).await.map_err(password_unchanged)?;
     }
-    let mut value = device_json(&revoked, &session.device_id);
+    let mut value = stranded.add_to(device_json(&revoked, &session.device_id));
     value["password_changed"] = passwords.is_some().into();
     context.print(&value, |_| match (is_own, passwords.is_some()) {
         (true, _) => say!("Its keys are erased. Its history stays in {}", context.home.root().display()),

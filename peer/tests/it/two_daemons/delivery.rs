@@ -116,6 +116,20 @@ async fn leaving_the_chat_waits_for_delivery_until_ctrl_c() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unsent_withdrawal_is_reported_by_withdraw_and_close() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = open_pair(&hub).await;
+    let folder = tempfile::tempdir().unwrap();
+    write_files(folder.path(), &[("wrong", "text")]);
+    let id = ann.offer(&folder.path().join("wrong")).await.id;
+    bob.wait_for_offer(&id).await;
+    bob.close().await;
+    ann.wait_for_links(0).await;
+    ann.expect(&["withdraw", &id], 0, &["No other device has this yet"]).await;
+    ann.expect(&["close"], 0, &["1 message is only on this device"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unsent_retraction_counts_as_undelivered() {
     let hub = Hub::start().await;
     let (ann, mut bob) = open_pair(&hub).await;

@@ -190,3 +190,53 @@ fn mirror_serves_the_newest_offers_within_its_limit_while_their_author_is_away()
     assert!(bob.must(&["mirror", POOL, "--off"])?["disk_bytes"].is_null());
     wait_for_mirror(&[])
 }
+
+#[test]
+fn every_way_out_reports_what_it_strands() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, cat] = &fixture.people;
+    for device in &fixture.people {
+        fixture.visit(device, &[], &[&["say", "bye"]])?;
+    }
+    assert_eq!(ann.must(&["logout"])?["undelivered"], 1);
+    assert_eq!(ann.must(&["pool", "erase", POOL, "--yes"])?["undelivered"], 1);
+    assert_eq!(cat.must(&["device", "revoke", "cat"])?["undelivered"], 1);
+    let _open = bob.open(POOL)?;
+    assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], 1);
+    Ok(())
+}
+
+#[test]
+fn leaving_fills_the_mailbox_and_deleting_the_account_empties_it() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, cat] = &fixture.people;
+    fixture.visit(ann, &[], &[])?;
+    fixture.visit(bob, &[], &[&["say", "bye"]])?;
+    ann.must(&["pool", "settings", POOL, "--mailbox", "on"])?;
+    fixture.visit(cat, &[], &[&["say", "lost"]])?;
+    let in_mailbox = || anyhow::Ok(cat.must(&["history", "--pool", POOL])?[0]["delivery"]["in_mailbox"] == true);
+    assert!(in_mailbox()?);
+    assert_eq!(cat.must_with(&["account", "delete", "--password-file", "-"], PASSWORD)?["undelivered"], 1);
+    assert!(!in_mailbox()?);
+    assert_eq!(cat.run(&["whoami"])?.json["error"]["remedy"]["kind"], "new_device");
+
+    assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], Value::Null);
+    fixture.visit(ann, &["bye"], &[]).map(drop)
+}
+
+#[test]
+fn refusals_name_a_suspension_or_deletion_and_advise_no_login() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, _] = &fixture.people;
+    let operate = |words: &[&str]| {
+        let mut command = std::process::Command::new(rockpool_e2e::process::binary("rockpool-node")?);
+        anyhow::Ok(command.args(words).arg("--data").arg(&fixture.node.data).output()?)
+    };
+    assert!(operate(&["accounts", "suspend", "bob"])?.status.success());
+    let _open = ann.open(POOL)?;
+    let refusal = || ann.run(&["whisper", "bob", "psst"]).ok().filter(|it| it.stdout.contains("they are suspended"));
+    assert_eq!(wait_until("the refusal", DEADLINE, refusal)?.json["error"]["remedy"], Value::Null);
+    assert!(operate(&["accounts", "delete", "bob", "--yes"])?.status.success());
+    assert_eq!(bob.run(&["whoami"])?.json["error"]["remedy"]["kind"], "new_device");
+    Ok(())
+}

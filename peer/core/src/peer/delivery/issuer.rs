@@ -32,11 +32,11 @@ impl Issuer {
     pub(super) fn open(log: &MessageLog) -> Issuer {
         let stored = records::load::<wire::ReceiptContent>(&*log.store_view(), records::READ).into_iter();
         let receipts = stored.filter_map(|(key, it)| Some((key[..].try_into().ok()?, Receipt::from_wire(&it)?)));
-        let has_text = |device: &DeviceId| {
-            log.retained_counters(*device).any(|counter| log.may_hold_text(EntryId { device: *device, counter }))
+        let needs_receipt = |device: &DeviceId| {
+            log.retained_counters(*device).any(|counter| log.needs_receipt(EntryId { device: *device, counter }))
         };
         let authors = log.have().map(|(author, _)| author).filter(|author| *author != log.local_device_id());
-        let stale = authors.filter(has_text).map(|author| (author, 1)).collect();
+        let stale = authors.filter(needs_receipt).map(|author| (author, 1)).collect();
         Issuer { receipts: receipts.collect(), stale, ..Issuer::default() }
     }
 

@@ -95,7 +95,7 @@ impl DeliveryMarks {
             Body::Retract(target) if target.device == entry.id.device && log.may_hold_text(target) => {
                 self.issuer.invalidate(target);
             }
-            _ if log.may_hold_text(entry.id) => self.issuer.invalidate(entry.id),
+            _ if log.needs_receipt(entry.id) => self.issuer.invalidate(entry.id),
             _ => {}
         }
     }
@@ -115,6 +115,10 @@ impl DeliveryMarks {
     /// Handles a reply of the pool's mailbox.
     pub(super) fn handle_mailbox(&mut self, progress: MailboxProgress) {
         self.tracker.handle_mailbox(progress);
+    }
+
+    pub(super) fn handle_mailbox_off(&mut self) {
+        self.tracker.handle_mailbox_off();
     }
 
     /// Marks the messages up to `last` as read, or only the whispers of the account `whispers_of`.
@@ -148,11 +152,9 @@ impl DeliveryMarks {
     /// Handles the chain heads of a neighbour whose copy of our chain has been compared with ours.
     pub(super) fn handle_heads(&mut self, ctx: &mut DeliveryContext<'_>, from: DeviceId, heads: &[(DeviceId, u64)]) {
         let own = heads.iter().find(|(author, _)| *author == ctx.log.local_device_id());
-        if let Some((_, counter)) = own
-            && !ctx.connection.sender.links.receipt_neighbours().any(|device| device == from)
-        {
-            self.tracker.handle_claim(ctx.log, from, *counter);
-        }
+        let Some((_, counter)) = own else { return };
+        let sends_receipts = ctx.connection.sender.links.receipt_neighbours().any(|device| device == from);
+        self.tracker.handle_claim(ctx.log, from, *counter, sends_receipts);
     }
 
     /// Applies the receipts for this device, and carries the sender's own for other authors. An invalid one is

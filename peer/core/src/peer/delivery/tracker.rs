@@ -108,11 +108,27 @@ impl Tracker {
         });
     }
 
-    /// Handles the announced head of our chain from a device that sends no receipts. The head has no hash, so it is
-    /// ignored if it may be on another branch.
-    pub(super) fn handle_claim(&mut self, log: &MessageLog, reader: DeviceId, counter: u64) {
-        if counter <= log.have_of(log.local_device_id()) && !log.has_abandoned_own_counter(counter) {
-            self.change(reader, |known| known.claimed = known.claimed.max(counter));
+    /// Handles a device's announced head of our chain. The head has no hash, so it is ignored if it may be on another
+    /// branch.
+    pub(super) fn handle_claim(&mut self, log: &MessageLog, reader: DeviceId, head: u64, sends_receipts: bool) {
+        let device = log.local_device_id();
+        if head > log.have_of(device) || log.has_abandoned_own_counter(head) {
+            return;
+        }
+        if !sends_receipts {
+            return self.change(reader, |known| known.claimed = known.claimed.max(head));
+        }
+        // Earlier releases send a receipt only for texts, so the head confirms the retractions after the last text.
+        let held = self.readers.get(&reader).map(Reader::held).unwrap_or_default();
+        let newest = (*log.retained_counters(device).start()..=head).rev().map(|counter| EntryId { device, counter });
+        let tail = newest.take_while(|id| !held.contains(id.counter) && !log.may_hold_text(*id));
+        if tail.clone().any(|id| log.is_retraction(id))
+            && let Some(first) = tail.last()
+        {
+            self.change(reader, |Reader { confirmed, .. }| {
+                confirmed.stored.insert(first.counter, head);
+                confirmed.stored.trim();
+            });
         }
     }
 
@@ -248,15 +264,23 @@ impl Tracker {
         own_messages(log, self.unheld(log).counters()).into_iter().filter(is_local).collect()
     }
 
-    /// Returns the own messages that have left this device while their retraction has not, oldest first. The mailbox
-    /// has taken our entries up to `mailbox_counter`.
+    /// Returns the messages and file offers that others may have, while our retraction or withdrawal has not left this
+    /// device. The mailbox has taken our entries up to `mailbox_counter`.
     pub(super) fn undelivered_retractions(&self, conversation: Conversation<'_>, mailbox_counter: u64) -> Vec<EntryId> {
         let log = conversation.log;
         let unheld = self.unheld(log);
         // A chain is delivered in order, so whoever has a later entry also has the retraction.
         let newest_first = (mailbox_counter.saturating_add(1)..=log.chain_length(log.local_device_id())).rev();
         let unsent = newest_first.take_while(|counter| unheld.contains(*counter));
-        let has_left = |id: &EntryId| !unheld.contains(id.counter) || conversation.is_announced(*id);
+        let device = log.local_device_id();
+        // An offer causes no receipt, so it is known to be unsent only if it follows an unsent entry that would.
+        let first_unsent = unsent.clone().filter(|&counter| log.needs_receipt(EntryId { device, counter })).last();
+        let has_left = |id: &EntryId| {
+            id.device != device
+                || !unheld.contains(id.counter)
+                || conversation.is_announced(*id)
+                || (log.kind(*id) == Some(Kind::FileOffer) && first_unsent.is_none_or(|first| id.counter < first))
+        };
         retracted_messages(log, unsent).into_iter().filter(has_left).collect()
     }
 
@@ -268,7 +292,7 @@ impl Tracker {
     }
 }
 
-/// Returns the own messages that our entries with these counters retract.
+/// Returns the messages and file offers that our entries with these counters retract or withdraw.
 fn retracted_messages(log: &MessageLog, counters: impl Iterator<Item = u64>) -> BTreeSet<EntryId> {
     let device = log.local_device_id();
     counters.filter_map(|counter| log.message_retracted_by(EntryId { device, counter })).collect()

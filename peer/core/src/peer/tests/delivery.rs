@@ -3,6 +3,7 @@
 use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 
+use super::world::Source;
 use super::world::{POOL, World};
 use crate::DeliveryState::{Delivered, Local, Read, Sent};
 use crate::network::frame::Frame;
@@ -103,6 +104,38 @@ fn retraction_is_undelivered_until_a_reader_has_it_unless_its_message_never_left
     run_only(&mut world, &[ANN, BOB]);
     assert_eq!(world.peer(ANN).undelivered_retractions(), []);
     assert!(world.nodes[ANN].events.iter().any(|it| matches!(it, Event::Delivery(ids) if ids.contains(&sent))));
+}
+
+#[test]
+fn end_of_an_offer_is_undelivered_until_a_reader_has_it() {
+    for (author, end) in [(ANN, Command::Withdraw as fn(_) -> _), (ANN, Command::Retract), (CAT, Command::Retract)] {
+        let mut world = pool(&[1, 2, 1], &[ANN, BOB, CAT]);
+        let [first, second] = ["a", "b"].map(|name| world.offer_files(author, Source::new(&[(name, vec![1; 9])])));
+        world.run_for(SECOND_US);
+        append(&mut world, end(first));
+        world.run_for(SECOND_US);
+        assert_eq!(world.peer(ANN).undelivered_retractions(), []);
+        run_only(&mut world, &[ANN]);
+        append(&mut world, end(second));
+        let unsent = world.offer_files(ANN, Source::new(&[("c", vec![2; 9])]));
+        append(&mut world, end(unsent));
+        assert_eq!(world.peer(ANN).undelivered_retractions(), [second]);
+        run_only(&mut world, &[ANN, BOB]);
+        assert_eq!(world.peer(ANN).undelivered_retractions(), []);
+    }
+}
+
+#[test]
+fn announced_head_confirms_a_withdrawal_but_no_text() {
+    let mut world = pool(&[1, 2], &[ANN, BOB]);
+    let offer = world.offer_files(ANN, Source::new(&[("a", vec![1; 9])]));
+    let end = append(&mut world, Command::Withdraw(offer));
+    assert_eq!(world.peer(ANN).undelivered_retractions(), [offer]);
+    send_to_ann(&mut world, BOB, Frame::Have(vec![(end.device, end.counter)]));
+    assert_eq!(world.peer(ANN).undelivered_retractions(), []);
+    let text = append(&mut world, Command::Say("hello".into()));
+    send_to_ann(&mut world, BOB, Frame::Have(vec![(text.device, text.counter)]));
+    assert_eq!(world.peer(ANN).undelivered(), [text]);
 }
 
 #[test]
