@@ -7,6 +7,22 @@ import { expect, inspect, message, openSection, say, test } from "./world";
 const mark = (page: Page, words: string) => message(page, words).getByRole("img");
 const composer = (page: Page) => page.getByRole("textbox", { name: "Message", exact: true });
 
+test("leaving the pool and deleting the account say what they strand", async ({ world }) => {
+  const [ann, bob] = await world.pool("ann", "bob");
+  await ann.run("close");
+  await ann.daemon!.ended;
+  const page = await world.pageOf(bob);
+  await say(page, "Goodbye");
+  await expect(mark(page, "Goodbye")).toHaveAccessibleName("Only on this device");
+  await openSection(page.getByRole("link", { name: "Settings" }));
+  await page.getByRole("button", { name: /^Leave/ }).click();
+  await expect(page.getByRole("dialog")).toContainText("will not be delivered: 1.");
+  await page.getByRole("button", { name: "Cancel" }).click();
+  await openSection(page.getByRole("link", { name: "Account" }));
+  await page.getByRole("button", { name: "Delete my account" }).click();
+  await expect(page.getByRole("dialog")).toContainText(/will not be delivered: 1\..*mailbox is deleted/);
+});
+
 test("a message shows how far it has come, and leaving with an undelivered one asks first", async ({ world }) => {
   const [ann, bob] = await world.pool("ann", "bob");
   await bob.run("close");

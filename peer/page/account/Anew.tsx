@@ -3,6 +3,7 @@
 import { Show } from "solid-js";
 import { useApp } from "../context";
 import { t } from "../i18n";
+import { strandingWarning } from "../shell/leaving";
 import { Copyable } from "../ui/Copyable";
 import { Form } from "../ui/Form";
 
@@ -13,7 +14,7 @@ export function Anew() {
     const question = t(
       "This can't be undone. Without another device or its recovery key, an account's pools are lost.",
     );
-    if (await confirm(question, t("Erase"))) await device.erase!();
+    if (await confirm(`${await strandingWarning(device)} ${question}`.trim(), t("Erase"))) await device.erase!();
   }
   const program = () => (
     <>

@@ -1,8 +1,9 @@
 // Exporting and deleting the account.
 
-import { type JSX, Show } from "solid-js";
+import { type JSX, Show, createSignal } from "solid-js";
 import { useApp } from "../context";
 import { t } from "../i18n";
+import { strandingWarning } from "../shell/leaving";
 import { go } from "../shell/route";
 import { type Entered, Form } from "../ui/Form";
 import { Opens, Panel } from "../ui/Sheet";
@@ -10,6 +11,17 @@ import { Password } from "./fields";
 
 /** How long the browser has to start reading the file. */
 const DOWNLOAD_START_MS = 60_000;
+
+function Stranded(): JSX.Element {
+  const [warning, setWarning] = createSignal("");
+  void strandingWarning(useApp().device).then(setWarning);
+  return (
+    <p>
+      {warning()}{" "}
+      {t("Whatever of yours still waits in a pool's mailbox is deleted, including retractions and withdrawals.")}
+    </p>
+  );
+}
 
 export function YourData(): JSX.Element {
   const app = useApp();
@@ -33,6 +45,7 @@ export function YourData(): JSX.Element {
           "You leave every pool, and all your devices are cut off. This can't be undone, and nobody can have your login name again.",
         )}
       </p>
+      <Stranded />
       <p class="muted small">
         {t("Others keep what you sent them, and your devices' names and public keys.")}{" "}
         {app.device.erase

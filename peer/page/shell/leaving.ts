@@ -1,7 +1,7 @@
 // The warning before a pool closes with messages that no other device has.
 
 import type { Device } from "../device";
-import { tn } from "../i18n";
+import { t, tn } from "../i18n";
 
 export const onlyHere = (count: number): string =>
   tn(
@@ -19,5 +19,13 @@ export async function leavingWarning(device: Device): Promise<string> {
         "{count} message is only on this device, and cannot be delivered until you open this pool again.",
         "{count} messages are only on this device, and cannot be delivered until you open this pool again.",
       )
+    : "";
+}
+
+/** Returns the warning before an act after which the open pool never opens here again, or "" if nothing is lost. */
+export async function strandingWarning(device: Device): Promise<string> {
+  const count = await device.ask("undelivered", {}).catch(() => 0);
+  return count
+    ? t("Messages, retractions or withdrawals that are only on this device will not be delivered: {count}.", { count })
     : "";
 }

@@ -20,7 +20,13 @@ export interface Activity {
 export function createActivity(history: History, watching: () => boolean, partner?: string): Activity {
   const { device, home } = useApp();
   const [typists, setTypists] = createSignal<DeviceView[]>([]);
-  const undelivered = createFollowed(() => device.ask("undelivered", {}), "message", "edited", "retracted");
+  const undelivered = createFollowed(
+    () => device.ask("undelivered", {}),
+    "message",
+    "edited",
+    "retracted",
+    "withdrawn",
+  );
   // The user did not ask for these requests, and the daemon of an earlier release refuses them.
   const quietly = (request: Promise<void>) => void request.catch(() => {});
 
