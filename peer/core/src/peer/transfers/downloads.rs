@@ -464,7 +464,7 @@ mod tests {
         let entry = written_by(BOB, [Body::FileOffer(offer.clone())]).remove(0);
         f.log.insert(f.membership.directory(), (*entry).clone(), f.now.wall_ms);
         let mut queue = f.write_queue();
-        downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None).unwrap();
+        downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None, None).unwrap();
         downloads.flush(&mut f.transfer_context(&mut queue), &mut Vec::new());
         assert!(f.frames().is_empty());
         downloads.handle_announcement(&f.transfer_context(&mut queue), device(CID), &[manifest.root()], &[]);
@@ -479,11 +479,11 @@ mod tests {
         let entry = written_by(BOB, [Body::FileOffer(offer.clone())]).remove(0);
         f.log.insert(f.membership.directory(), (*entry).clone(), f.now.wall_ms);
         let (mut queue, now) = (f.write_queue(), f.now.time);
-        let listing = downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None).unwrap();
+        let listing = downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None, None).unwrap();
         downloads.handle_manifest_page(now, device(BOB), manifest.root(), 0, manifest.encoded());
         downloads.cancel(listing).unwrap();
         downloads.flush(&mut f.transfer_context(&mut queue), &mut Vec::new());
-        let download = downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None).unwrap();
+        let download = downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None, None).unwrap();
         assert_eq!(downloads.manifest(download).map(Manifest::root), Some(manifest.root()));
         downloads.handle_timeout(now.after(RECENT_MANIFEST_LIFETIME));
         assert!(downloads.recent_manifest(manifest.root()).is_none());
