@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use rockpool_cluster::identity::{read_small_file, write_atomically};
-use rockpool_database::clock::{ClockRecord, Doubt, NodeClock, Recorder, Sample, TOLERANCE_MS};
+use rockpool_database::clock::{ClockRecord, NodeClock, Recorder, Sample};
 use rockpool_database::database::{DbError, write_timeline};
 use rockpool_proto::operations::v1::Empty;
 use rockpool_proto::operations::v1::operations_client::OperationsClient;
@@ -52,7 +52,11 @@ pub(super) async fn check(context: &NodeContext) {
 async fn read_member(context: &NodeContext, node: NodeId) {
     let Some(client) = context.table.client(node) else { return };
     let mut client = OperationsClient::new(client.into_channel());
-    if let Ok(Ok(reply)) = timeout(READING_TIMEOUT, client.clock(Empty {})).await {
+    let asked = Instant::now();
+    // A process that was paused finds the reply before it notices the timeout.
+    if let Ok(Ok(reply)) = timeout(READING_TIMEOUT, client.clock(Empty {})).await
+        && asked.elapsed() < READING_TIMEOUT
+    {
         context.clock.with_judge(|judge, now| judge.handle_reading(now, node, reply.get_ref().wall_ms));
     }
 }
@@ -101,13 +105,14 @@ async fn record_timeline(context: &NodeContext) {
 async fn take_sample(context: &NodeContext, engine: &Engine, recorder: &mut Recorder) -> Result<(), DbError> {
     let database = context.database.with_reserve();
     let last_commit = database.begin().await?.read_timestamp();
+    if recorder.is_new() {
+        engine.set_timestamp_lead(database.timeline()?.lead_ms());
+        check(context).await;
+    }
     let (stored, clock) = (database.timeline()?, engine.commit_clock());
-    // An outvoted node knows the right time, and so does its engine.
-    let is_doubted = context.clock.verdict().doubt.is_some_and(|doubt| doubt != Doubt::Outvoted)
-        || clock.wall_ms.abs_diff(database.environment().wall_time().0 / 1_000) > TOLERANCE_MS;
     let records = engine.status().groups.iter().any(|it| it.role == Role::Leader && it.version >= Some(VERSION_8));
-    let hosts_ahead_ms = context.clock.with_judge(|judge, now| judge.majority_ahead_ms(now, clock));
-    let changed = recorder.handle_sample(Sample { last_commit, clock, hosts_ahead_ms, is_doubted, records }, &stored);
+    let sample = context.clock.with_judge(|judge, now| Sample::new(judge, now, clock, last_commit, records));
+    let changed = recorder.handle_sample(sample, &stored);
     engine.set_timestamp_lead(changed.as_ref().unwrap_or(&stored).lead_ms());
     let Some(timeline) = changed else { return Ok(()) };
     database.transaction(|tx| write_timeline(tx, &timeline)).await?;

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 pub const TOLERANCE_MS: u64 = 60_000;
 const HOUR_MS: i64 = 3_600_000;
 /// A longer time between two runs counts as a leap, since a node can't tell the two apart.
-const DOWNTIME_MAX_MS: i64 = HOUR_MS;
+pub(super) const DOWNTIME_MAX_MS: i64 = HOUR_MS;
 /// A leap is accepted after the node has run for as long as the leap is, or for this long.
 pub const PROBATION_MAX_MS: i64 = 24 * HOUR_MS;
 /// How long the last reading of a member that no longer answers counts.
@@ -150,11 +150,18 @@ impl ClockJudge {
     }
 
     /// Returns how far a majority's clocks are ahead of `clock` at least, or behind it if negative.
-    pub fn majority_ahead_ms(&self, now: Now, clock: Now) -> i64 {
+    pub(super) fn majority_ahead_ms(&self, now: Now, clock: Now) -> i64 {
         let (mut clocks, offset) = (self.clocks(now), offset_ms(clock));
         let Some(spare) = clocks.len().checked_sub(self.majority) else { return 0 };
         clocks.sort_unstable();
         offset.max(clocks[spare]).min(clocks[self.majority - 1]).saturating_sub(offset)
+    }
+
+    /// Returns the distance from a clock within which a majority's clocks lie, or all that are known if those are fewer.
+    pub(super) fn spread_ms(&self, now: Now, offset_ms: i64) -> u64 {
+        let mut distances: Vec<_> = self.clocks(now).iter().map(|clock| clock.abs_diff(offset_ms)).collect();
+        distances.sort_unstable();
+        distances[self.majority.min(distances.len()) - 1]
     }
 
     fn check_against_past(&mut self, now: Now) {

@@ -3,13 +3,17 @@
 //! ```text
 //!   judge      whether this host's clock can be trusted, and which time to use
 //!   timeline   which commits a time stands for
+//!   evidence   which of the timeline's periods may have had a wrong clock
 //!   recorder   when the timeline needs a new period
 //! ```
 //!
-//! All three are sans-IO. The node's task `clock` drives them.
+//! All are sans-IO. The node's task `clock` drives them.
 
+mod evidence;
 mod judge;
 mod recorder;
+#[cfg(test)]
+mod tests;
 mod timeline;
 
 use parking_lot::RwLock;

@@ -1,27 +1,50 @@
 //! Decides when the leader begins a period of the [`Timeline`]: when the cluster starts, and when its clock steps or comes
-//! into doubt. Otherwise nothing is written.
+//! into doubt or dispute. Otherwise nothing is written.
 
 use rockpool_base::Now;
 use rockpool_runtime::Timestamp;
 
-use super::judge::offset_ms;
-use super::timeline::{Period, Timeline};
+use super::judge::{ClockJudge, Doubt, offset_ms};
+use super::timeline::{Period, STEP_MS, Timeline};
 
-/// The smallest step that ends a period. A change of leader can move the commit clock by a second.
-const STEP_MS: u64 = 2_000;
+/// Clocks that have differed agree again within this distance, so that jitter around [`STEP_MS`] begins no periods.
+const SETTLED_MS: u64 = 1_500;
 /// A lead is kept while it is too large by less than this, so that the periods of restarts can be merged.
 const SPARE_LEAD_MS: u64 = 86_400_000;
 
 #[derive(Clone, Copy)]
 pub struct Sample {
-    pub last_commit: Timestamp,
-    /// The clock that dates commits, read after `last_commit`.
-    pub clock: Now,
+    last_commit: Timestamp,
+    clock: Now,
     /// How far most hosts' clocks are ahead of `clock`, which follows a step only after minutes.
-    pub hosts_ahead_ms: i64,
-    pub is_doubted: bool,
-    /// True if this node is the one to record.
-    pub records: bool,
+    hosts_ahead_ms: i64,
+    /// How far those clocks are from each other.
+    spread_ms: u64,
+    /// A leap from the node's own past that it doubts.
+    leap_ms: Option<i64>,
+    pub(super) is_doubted: bool,
+    records: bool,
+}
+
+impl Sample {
+    /// `clock` dates commits, and is read after `last_commit`. `records` is true if this node is the one to record.
+    pub fn new(judge: &ClockJudge, now: Now, clock: Now, last_commit: Timestamp, records: bool) -> Sample {
+        let (verdict, hosts_ahead_ms) = (judge.verdict(now), judge.majority_ahead_ms(now, clock));
+        Sample {
+            last_commit,
+            clock,
+            hosts_ahead_ms,
+            spread_ms: judge.spread_ms(now, offset_ms(clock).saturating_add(hosts_ahead_ms)),
+            leap_ms: (verdict.doubt == Some(Doubt::Leapt)).then_some(verdict.ahead_ms),
+            // An outvoted node knows the right time, and so does its engine.
+            is_doubted: verdict.doubt.is_some_and(|doubt| doubt != Doubt::Outvoted),
+            records,
+        }
+    }
+
+    fn hosts_offset_ms(&self) -> i64 {
+        offset_ms(self.clock).saturating_add(self.hosts_ahead_ms)
+    }
 }
 
 #[derive(Default)]
@@ -29,6 +52,11 @@ pub struct Recorder {
     previous: Option<Sample>,
     /// The last commit before a break that is not recorded yet.
     unrecorded: Option<Timestamp>,
+    /// The start of an undisputed period, and the offset that the hosts' clocks had in it. Followers keep it too, so
+    /// that a step is measured across a change of leader.
+    anchor: Option<(u64, i64)>,
+    /// The anchor once the timeline is stored.
+    proposed: Option<(u64, i64)>,
 }
 
 impl Recorder {
@@ -36,18 +64,25 @@ impl Recorder {
     /// [`Recorder::handle_stored`].
     pub fn handle_sample(&mut self, sample: Sample, stored: &Timeline) -> Option<Timeline> {
         let previous = self.previous.replace(sample);
+        let current = &stored.current;
+        let limit_ms = |has_differed| if has_differed { SETTLED_MS } else { STEP_MS };
+        let is_disputed = sample.spread_ms > limit_ms(current.is_disputed);
+        let pending_step_ms =
+            Some(sample.hosts_ahead_ms).filter(|ms| ms.unsigned_abs() > limit_ms(current.pending_step_ms.is_some()));
+        let have_hosts_changed = is_disputed != current.is_disputed
+            || pending_step_ms.is_some() != current.pending_step_ms.is_some()
+            || pending_step_ms.unwrap_or(0).abs_diff(current.pending_step_ms.unwrap_or(0)) > STEP_MS;
         if !sample.records || sample.last_commit == Timestamp::ZERO {
             self.unrecorded = None;
+            if !have_hosts_changed && !is_disputed {
+                self.anchor = Some((current.start_ms, sample.hosts_offset_ms()));
+            }
             return None;
         }
         let needed_ms = sample.last_commit.wall_ms().saturating_sub(sample.clock.wall_ms);
         let has_stepped = previous.is_none_or(|it| offset_ms(it.clock).abs_diff(offset_ms(sample.clock)) > STEP_MS);
-        let is_newly_doubted = sample.is_doubted && !stored.current.is_doubted;
-        let (distance_ms, pending_ms) = (sample.hosts_ahead_ms.unsigned_abs(), stored.current.pending_step_ms);
-        // The two thresholds differ, so that jitter around one begins no periods.
-        let have_hosts_stepped = sample.hosts_ahead_ms.abs_diff(pending_ms.unwrap_or(0)) > STEP_MS
-            || (pending_ms.is_some() && distance_ms < STEP_MS / 2);
-        if has_stepped || have_hosts_stepped || is_newly_doubted || needed_ms > stored.lead_ms().saturating_add(STEP_MS)
+        let is_newly_doubted = sample.is_doubted && !current.is_doubted;
+        if has_stepped || have_hosts_changed || is_newly_doubted || needed_ms > stored.lead_ms().saturating_add(STEP_MS)
         {
             self.unrecorded.get_or_insert(previous.unwrap_or(sample).last_commit);
         }
@@ -63,15 +98,37 @@ impl Recorder {
                 start_ms: sample.clock.wall_ms,
                 lead_ms,
                 is_doubted: sample.is_doubted,
-                pending_step_ms: (distance_ms > STEP_MS).then_some(sample.hosts_ahead_ms),
+                pending_step_ms,
+                is_disputed,
+                step_ms: self.measure_step_ms(&sample, stored),
             });
         }
         timeline.current.is_doubted = sample.is_doubted;
-        (timeline != *stored).then_some(timeline)
+        self.proposed = (!is_disputed).then_some((timeline.current.start_ms, sample.hosts_offset_ms()));
+        if timeline == *stored {
+            self.handle_stored();
+            return None;
+        }
+        Some(timeline)
     }
 
     pub fn handle_stored(&mut self) {
-        self.unrecorded = None;
+        (self.unrecorded, self.anchor) = (None, self.proposed.or(self.anchor));
+    }
+
+    /// Returns true before the first sample, which needs fresh readings of the members' clocks.
+    pub fn is_new(&self) -> bool {
+        self.previous.is_none()
+    }
+
+    fn measure_step_ms(&self, sample: &Sample, stored: &Timeline) -> Option<i64> {
+        let last = stored.last_undisputed()?;
+        if let Some((_, offset_ms)) = self.anchor.filter(|(start_ms, _)| *start_ms == last.start_ms) {
+            return Some(sample.hosts_offset_ms().saturating_sub(offset_ms));
+        }
+        // After an idle time, only the judge's record shows a setback.
+        let is_after_commits = stored.time_of(sample.last_commit) <= sample.clock.wall_ms.saturating_add(STEP_MS);
+        sample.leap_ms.filter(|ms| *ms < 0 && is_after_commits && !last.is_doubted)
     }
 }
 
@@ -111,6 +168,8 @@ mod tests {
                     hosts_ahead_ms: self.hosts_ahead_minutes * MINUTE_MS as i64,
                     is_doubted,
                     records: true,
+                    spread_ms: 0,
+                    leap_ms: None,
                 };
                 if let Some(timeline) = self.recorder.handle_sample(sample, &self.timeline) {
                     (self.timeline, self.writes) = (timeline, self.writes + 1);
@@ -143,7 +202,7 @@ mod tests {
     #[test]
     fn only_the_times_under_a_wrong_clock_are_refused() {
         for restarts in [true, false] {
-            for (ahead, is_doubted) in [(YEAR_MINUTES, true), (YEAR_MINUTES, false), (3, false), (-YEAR_MINUTES, true)]
+            for (ahead, is_doubted) in [(YEAR_MINUTES, true), (YEAR_MINUTES, false), (10, false), (-YEAR_MINUTES, true)]
             {
                 let mut world = World::default();
                 for _ in 0..2 {
@@ -165,7 +224,7 @@ mod tests {
                 for ahead in [0, -behind, 0] {
                     world.run(restarts, ahead, false);
                 }
-                assert_eq!(world.refused(), Vec::from_iter(0..10), "{behind}");
+                assert_eq!(world.refused(), Vec::from_iter(if restarts { 0..10 } else { 5..10 }), "{behind}");
             }
         }
     }
@@ -192,7 +251,7 @@ mod tests {
     #[test]
     fn after_many_steps_old_times_stay_refused_and_still_age() {
         let mut world = World::default();
-        for run in 0..100 {
+        for run in 0..=100 {
             world.hosts_ahead_minutes = run % 2;
             world.run(false, 0, false);
         }
@@ -200,6 +259,17 @@ mod tests {
         assert!((0..500).filter(|minute| minute % 10 >= 5).all(|minute| refused.contains(&minute)));
         assert!(!refused.contains(&492));
         assert!(world.timeline.certainly_before(START_MS + 20 * MINUTE_MS) >= world.commits[20]);
+    }
+
+    #[test]
+    fn a_correction_that_has_lasted_a_day_is_believed_after_a_restart() {
+        for (runs, refused) in [(1, 10), (300, 5)] {
+            let mut world = World::default();
+            world.run(false, -2, false);
+            (0..runs).for_each(|_| world.run(false, 0, false));
+            world.run(true, 0, false);
+            assert_eq!(world.refused(), Vec::from_iter(0..refused));
+        }
     }
 
     #[test]

@@ -6,21 +6,20 @@
 //! ```text
 //!   period   wall times    lead   timestamps
 //!   0           ..  100       0      ..  100
-//!   1        900 .. 908       0   900 .. 908    disproved: the next period starts before it ends
+//!   1        900 .. 908       0   900 .. 908    suspect: the next period starts before it ends
 //!   2        110 ..         798   908 ..        so the times between 100 and 110 are refused
 //! ```
 
 use rockpool_runtime::Timestamp;
 use serde::{Deserialize, Serialize};
 
+use super::evidence::{find_opponents, find_suspects};
 use super::judge::TOLERANCE_MS;
 
 /// The number of past periods, beyond which the oldest are merged or dropped.
 const PAST_PERIODS_MAX: usize = 32;
-/// How long the engine waits before it follows a step of the clock.
-const STEP_FOLLOWED_MS: u64 = 300_000;
-/// How long the leader may take to notice a step of the other members' clocks.
-const STEP_NOTICED_MS: u64 = 10_000;
+/// The largest step or difference of clocks that is ignored. A change of leader can move the commit clock by a second.
+pub(super) const STEP_MS: u64 = 2_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Period {
@@ -30,8 +29,15 @@ pub(super) struct Period {
     pub(super) lead_ms: u64,
     pub(super) is_doubted: bool,
     /// A step of the hosts' clocks that timestamps have not followed. Either may be right, so no time resolves here.
+    /// It is zero if the evidence against the period is no longer kept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pending_step_ms: Option<i64>,
+    /// True if the members' clocks differed and no majority decided, so no time resolves here.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_disputed: bool,
+    /// How far the hosts' clocks were set since the last undisputed period. It is unknown after downtime.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) step_ms: Option<i64>,
 }
 
 impl Period {
@@ -45,15 +51,8 @@ impl Period {
     }
 
     /// Converts a time of the period to what the hosts' clocks showed.
-    fn shown_ms(&self, wall_ms: u64) -> u64 {
+    pub(super) fn shown_ms(&self, wall_ms: u64) -> u64 {
         wall_ms.saturating_add_signed(self.pending_step_ms.unwrap_or(0))
-    }
-
-    /// Returns true if the hosts' clocks may have shown a time while their step was pending.
-    fn may_repeat(&self, wall_ms: u64) -> bool {
-        let from_ms = self.shown_ms(self.start_ms);
-        let shown = from_ms.saturating_sub(STEP_NOTICED_MS)..=from_ms.saturating_add(STEP_FOLLOWED_MS);
-        self.pending_step_ms.is_some() && shown.contains(&wall_ms)
     }
 }
 
@@ -64,14 +63,14 @@ pub struct Timeline {
     pub(super) current: Period,
 }
 
-/// A period, with what the later ones show of it.
-struct Span {
-    period: Period,
-    end_ms: u64,
+/// A period, with what the others show of it.
+pub(super) struct Span {
+    pub(super) period: Period,
+    pub(super) end_ms: u64,
     last_commit: Timestamp,
-    /// True if a trusted clock has since shown an earlier time.
-    is_disproved: bool,
-    /// True if neither a trusted clock nor the present one has, and its own clock was not behind.
+    /// True if nothing speaks against its clock, so its times resolve.
+    is_exact: bool,
+    /// True if nothing puts its clock over a minute off, which is enough for its backups to age.
     is_sound: bool,
 }
 
@@ -90,17 +89,12 @@ impl Timeline {
     /// clock has made that unknown.
     pub fn resolve(&self, wall_ms: u64) -> Option<Timestamp> {
         let spans = self.spans();
-        let is_certain = |span: &Span| {
-            let mut later = spans.iter().filter(|it| it.period.after >= span.period.after);
-            span.is_sound && span.period.pending_step_ms.is_none() && !later.any(|it| it.period.may_repeat(wall_ms))
-        };
-        let mut covering =
-            spans.iter().filter(|it| !it.is_disproved && (it.period.start_ms..=it.end_ms).contains(&wall_ms));
-        if let Some(span) = covering.next() {
-            return (is_certain(span) && covering.next().is_none()).then(|| span.period.timestamp_at(wall_ms));
+        if let Some(span) = spans.iter().find(|it| it.is_exact && (it.period.start_ms..=it.end_ms).contains(&wall_ms)) {
+            // Without a lead, the timestamps of two periods can overlap by up to `STEP_MS`.
+            return Some(span.period.timestamp_at(wall_ms).max(Timestamp(span.period.after)).min(span.last_commit));
         }
         // Between two periods the cluster was idle or down, if both clocks were right.
-        let is_right = |span: &Span| is_certain(span) && !span.period.is_doubted;
+        let is_right = |span: &Span| span.is_exact && !span.period.is_doubted;
         let (before, after) = spans.iter().zip(&spans[1..]).find(|(before, after)| {
             is_right(before) && is_right(after) && (before.end_ms..after.period.start_ms).contains(&wall_ms)
         })?;
@@ -143,64 +137,66 @@ impl Timeline {
             .collect()
     }
 
+    pub(super) fn last_undisputed(&self) -> Option<&Period> {
+        self.past.iter().chain([&self.current]).rfind(|period| !period.is_disputed)
+    }
+
     pub(super) fn begin(&mut self, period: Period) {
         self.past.push(std::mem::replace(&mut self.current, period));
         if self.past.len() > PAST_PERIODS_MAX {
-            let spans = self.spans();
-            let continues_previous = |at: &usize| {
-                let (before, span) = (&spans[at - 1], &spans[*at]);
-                let kind = |it: &Span| (it.period.lead_ms, it.period.is_doubted, it.is_sound);
-                kind(before) == kind(span) && before.end_ms <= span.period.start_ms
-            };
-            let has_step = |at: usize| spans[at - 1..=at].iter().any(|it| it.period.pending_step_ms.is_some());
-            let merged = (1..self.past.len()).filter(continues_previous).min_by_key(|at| has_step(*at));
-            // The times of both are then refused, but their backups still age.
-            if let Some(at) = merged.filter(|at| has_step(*at)) {
-                self.past[at - 1].pending_step_ms.get_or_insert(0);
+            self.shorten();
+        }
+    }
+
+    /// Merges two old periods, or else drops the oldest. What was refused stays so, though the evidence may go.
+    fn shorten(&mut self) {
+        let mut spans = self.spans();
+        let continues_previous = |at: &usize| {
+            let (before, span) = (&spans[at - 1], &spans[*at]);
+            let kind = |it: &Span| (it.period.lead_ms, it.period.is_doubted, it.is_sound);
+            kind(before) == kind(span) && before.end_ms <= span.period.start_ms
+        };
+        let loses_times = |at: &usize| !spans[at - 1].is_exact || !spans[*at].is_exact;
+        let at = (1..PAST_PERIODS_MAX / 2).filter(continues_previous).min_by_key(loses_times).unwrap_or(0);
+        if at == 0 || loses_times(&at) {
+            let first = at.saturating_sub(1);
+            // The latest clock, which has decided for these, may yet prove wrong.
+            for opponent in find_opponents(&spans[..PAST_PERIODS_MAX * 3 / 4], &[first, at]) {
+                self.past[opponent].pending_step_ms.get_or_insert(0);
             }
-            self.past.remove(merged.unwrap_or(0));
+            self.past[first].is_disputed = true;
+        }
+        spans.remove(at);
+        self.past.remove(at);
+        if let Some(next) = self.past[at..].iter_mut().find(|it| !it.is_disputed) {
+            next.step_ms = None;
+        }
+        for ((before, after), period) in spans.iter().zip(self.spans()).zip(&mut self.past) {
+            if after.is_exact && !before.is_exact {
+                period.pending_step_ms = Some(0);
+            }
         }
     }
 
     /// Returns at least the current period.
     fn spans(&self) -> Vec<Span> {
-        let (mut next, mut trusted_start_ms) = (self.current, u64::MAX);
-        let mut spans = vec![Span {
-            period: next,
-            end_ms: u64::MAX,
-            last_commit: Timestamp::MAX,
-            is_disproved: false,
-            is_sound: true,
-        }];
-        for &period in self.past.iter().rev() {
-            if !next.is_doubted {
-                trusted_start_ms = trusted_start_ms.min(next.start_ms);
-            }
-            let last_commit = Timestamp(next.after);
-            let end_ms = period.time_of(last_commit).max(period.start_ms);
-            let is_before_end = |start_ms: u64| start_ms.saturating_add(TOLERANCE_MS) < end_ms;
-            let is_disproved = is_before_end(trusted_start_ms);
-            let is_sound = !is_disproved && !is_before_end(self.current.start_ms);
-            spans.push(Span { period, end_ms, last_commit, is_disproved, is_sound });
-            next = period;
+        let periods = self.past.iter().chain([&self.current]);
+        let ends = periods.clone().skip(1).map(|next| Some(Timestamp(next.after))).chain([None]);
+        let span = |(&period, end): (&Period, Option<Timestamp>)| Span {
+            period,
+            end_ms: end.map_or(u64::MAX, |last| period.time_of(last).max(period.start_ms)),
+            last_commit: end.unwrap_or(Timestamp::MAX),
+            is_exact: !period.is_disputed && period.pending_step_ms.is_none(),
+            is_sound: !(period.is_disputed && period.is_doubted)
+                && period.pending_step_ms.is_none_or(|ms| ms.unsigned_abs() <= TOLERANCE_MS),
+        };
+        let mut spans: Vec<_> = periods.zip(ends).map(span).collect();
+        for at in find_suspects(&spans, STEP_MS) {
+            spans[at].is_exact = false;
         }
-        spans.reverse();
-        distrust_undone_setbacks(&mut spans);
+        for at in find_suspects(&spans, TOLERANCE_MS) {
+            spans[at].is_sound = false;
+        }
         spans
-    }
-}
-
-/// A clock that was set back, and later leapt over the time that it had left, may have been behind in between.
-fn distrust_undone_setbacks(spans: &mut [Span]) {
-    for at in 1..spans.len() {
-        let (earlier, later) = spans.split_at_mut(at);
-        let left = &earlier[at - 1];
-        if left.period.is_doubted && left.is_disproved {
-            continue;
-        }
-        let is_back = |span: &Span| span.is_sound && left.end_ms <= span.end_ms.saturating_add(TOLERANCE_MS);
-        if let Some(back) = later.iter().position(is_back).filter(|back| left.end_ms <= later[*back].period.start_ms) {
-            later[..back].iter_mut().for_each(|span| span.is_sound = false);
-        }
     }
 }

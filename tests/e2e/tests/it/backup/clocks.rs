@@ -143,6 +143,23 @@ async fn a_small_step_of_a_running_clock_makes_no_time_wrong_and_no_backup_overd
     Ok(())
 }
 
+#[tokio::test]
+async fn times_are_refused_while_two_members_differ_by_seconds() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, mut cluster) = (folder.path(), Cluster::start(folder.path(), 3)?);
+    execute(&cluster.nodes[0], "CREATE TABLE notes (note text); INSERT INTO notes VALUES ('a')").await?;
+    let before = true_time(&cluster.nodes[0]).await?;
+    execute(&cluster.nodes[0], "INSERT INTO notes VALUES ('b')").await?;
+    cluster.nodes.iter_mut().try_for_each(Node::kill9)?;
+    start_shifted(root, &mut cluster.nodes[0], -20)?;
+    let node = &mut cluster.nodes[1];
+    restart(node)?;
+    let during = true_time(node).await?;
+    let changes = |time: &str| format!("changes --data node2 --until-now --after {time}");
+    wait_until("a refusal", DEADLINE, || expect(root, &changes(&during), 3, "clock was wrong").ok())?;
+    expect(root, &changes(&before), 0, r#""note":"b""#).map(drop)
+}
+
 #[test]
 fn an_operator_confirms_a_long_downtime() -> Result<()> {
     let folder = tempfile::tempdir()?;
