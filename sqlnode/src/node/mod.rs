@@ -307,6 +307,8 @@ impl Node {
         let administration =
             AdministrationService::new(Arc::clone(&probe) as _, database.with_reserve(), pg.audit_log().clone());
         let operations = OperationsService {
+            members: Arc::clone(&table),
+            pg: Arc::clone(&pg),
             node: Arc::clone(&probe) as _,
             database: database.with_reserve(),
             clock: Arc::clone(&clock),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rockpool_e2e::node::http_get;
 use rockpool_e2e::process::{binary, free_port};
-use rockpool_e2e::sql::run_transaction;
+use rockpool_e2e::sql::{connect, run_transaction};
 use rockpool_e2e::{Cluster, Device, Node, Process, preload, wait_until};
 use serde_json::Value;
 
@@ -152,6 +152,21 @@ fn root_is_recovered_from_every_lockout_and_all_nodes_learn_its_password() -> Re
         std::fs::read(second.pgpass()).ok().filter(|it| *it == password)
     })?;
     run_transaction(second, "TABLE kept; SELECT 1 / count(*) FROM system.audit_log WHERE action = 'root.recover'")
+}
+
+#[tokio::test]
+async fn root_is_recovered_while_a_session_of_any_node_locks_the_roles() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(folder.path(), 2)?;
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    for (node, lock) in [(second, "SELECT FROM system.roles FOR UPDATE"), (first, "LOCK system.roles")] {
+        let holder = connect(node).await?;
+        holder.batch_execute(&format!("BEGIN; {lock}")).await?;
+        let output = first.run(&["recover-root"])?;
+        assert!(output.status.success(), "{lock}: {output:?}");
+        assert!(holder.batch_execute("COMMIT").await.is_err());
+    }
+    Ok(())
 }
 
 #[test]

@@ -5,11 +5,12 @@ mod root;
 use std::sync::Arc;
 
 use rockpool_backup::backup::run_marker_step;
-use rockpool_cluster::cluster::{AuditedCall, LocalNode, read_ca_state, require_member, require_node};
+use rockpool_cluster::cluster::{AuditedCall, LocalNode, MemberTable, read_ca_state, require_member, require_node};
 use rockpool_cluster::identity::RootPassword;
 use rockpool_database::audit::AuditLog;
 use rockpool_database::clock::{ClockJudge, Doubt, NodeClock};
 use rockpool_database::database::{Database, DbError, read_timeline};
+use rockpool_pgwire::pg::PgServer;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::operations::v1::operations_server::{Operations, OperationsServer};
 use rockpool_proto::operations::v1::{ClockReply, Empty, HealthReply, MarkerReply, MarkerRequest};
@@ -22,6 +23,8 @@ type Reply<T> = Result<Response<T>, Status>;
 pub struct OperationsService {
     pub node: Arc<dyn LocalNode>,
     pub database: Database,
+    pub pg: Arc<PgServer>,
+    pub members: Arc<MemberTable>,
     pub clock: Arc<NodeClock>,
     pub root_password: Arc<RootPassword>,
     pub audit: AuditLog,
@@ -81,7 +84,7 @@ impl Operations for OperationsService {
 
     async fn recover_root(&self, request: Request<Empty>) -> Reply<Empty> {
         let call = self.begin_call(&request, "root.recover", "root")?;
-        call.finish(root::recover(&self.database, &self.root_password).await).await?;
+        call.finish(root::recover(&self.database, &self.pg, &self.members, &self.root_password).await).await?;
         Ok(Response::new(Empty {}))
     }
 
