@@ -180,6 +180,7 @@ fn status_text(BackupStatus { reply, restorable_ms }: &BackupStatus) -> String {
         return "No backups are scheduled. See `rockpool-node backup schedule --help`.\n".to_owned();
     };
     let progress = match reply.restorable_until {
+        0 if !reply.errors.is_empty() => format!("  restorable   nothing: {}\n", reply.errors.join("; ")),
         0 => "  restorable   nothing yet: no full backup has finished\n".to_owned(),
         _ => format!(
             "  restorable   up to {}\n  last full    {}\n  written by   n{}\n",

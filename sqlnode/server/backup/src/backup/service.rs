@@ -19,7 +19,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::inventory::Inventory;
+use super::inventory::{FullState, Inventory};
 use super::schedule::{BackupNode, Schedule, read_state, set_schedule};
 use super::status::RESTORABLE_MS_HEADER;
 use super::storage::Storage;
@@ -64,10 +64,18 @@ impl BackupService {
     }
 
     /// Returns the latest timestamp that the files restore, as this node sees them, or 0.
-    async fn measure_destination(&self, schedule: &Schedule) -> Result<u64, StartError> {
+    /// Also describes a later full backup that is damaged.
+    async fn measure_destination(&self, schedule: &Schedule) -> Result<(u64, Option<String>), StartError> {
         let storage = Storage::open(&Schedule::parse_destination(&schedule.destination)?)?;
         let inventory = Inventory::read(&storage.child(&self.local.node.identity().cluster_id.to_string())).await?;
-        Ok(inventory.windows().last().map_or(0, |window| window.end.0))
+        let reached = inventory.windows().last().map_or(0, |window| window.end.0);
+        let damage = inventory.fulls.iter().rev().find_map(|full| match &full.state {
+            FullState::Damaged(reason) if full.timestamp.0 > reached => {
+                Some(format!("{} is damaged: {reason}", full.name()))
+            }
+            _ => None,
+        });
+        Ok((reached, damage))
     }
 
     async fn start_stream(
@@ -174,11 +182,10 @@ impl Backups for BackupService {
         let mut errors = state.problems(self.local.database.environment().now_us());
         let node = self.local.node.identity().node_id;
         match tokio::time::timeout(CHECK_TIMEOUT, self.measure_destination(&state.schedule)).await {
-            Ok(Ok(reached)) if reached >= state.status.restorable_until => {}
-            Ok(Ok(reached)) => {
-                errors.push(format!(
-                    "{node} does not find the latest backups: files are lost, or the folder is not shared"
-                ));
+            Ok(Ok((reached, None))) if reached >= state.status.restorable_until => {}
+            Ok(Ok((reached, damage))) => {
+                let cause = damage.as_deref().unwrap_or("files are lost, or the folder is not shared");
+                errors.push(format!("{node} does not find the latest backups: {cause}"));
                 state.status.restorable_until = reached;
             }
             Ok(Err(error)) => errors.push(format!("{node} can't list the backups: {error}")),

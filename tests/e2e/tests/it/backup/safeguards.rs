@@ -53,7 +53,8 @@ fn status_and_doctor_notice_absent_and_lost_backups_at_once() -> Result<()> {
     let cluster = schedule_hourly(root, &node, "to")?;
     expect(root, "backup status --data node", 0, "0 h 0 min ago")?;
     fs::remove_file(full_backups(&cluster)?[0].join("data-000001"))?;
-    expect(root, "backup status --data node", 4, "does not find the latest backups")?;
+    let status = expect(root, "backup status --data node", 4, "data-000001 is missing")?;
+    assert!(!status.contains("no full backup has finished"), "{status}");
     expect(root, "doctor --data node", 1, "does not find the latest backups")?;
     assert!(without.contains("no backups are scheduled"), "{without}");
     Ok(())
