@@ -19,6 +19,7 @@
 //!   02 <sequence id>       the last reserved value
 //!   02 <sequence id> 00    the epoch: a random number, replaced by CREATE, RESTART and setval()
 //!   02 <sequence id> 01    the last value again, if RESTART or setval(..., false) wrote it
+//!   02 <sequence id> 02    within a transaction only: a write of the last value that waits for the commit
 //! ```
 //!
 //! A request reads the epoch in the statement's transaction, and values are valid only for their epoch. So a statement
@@ -95,6 +96,11 @@ impl SequenceBlock {
     /// Returns the number of values left in the block.
     pub fn count(&self) -> u32 {
         self.left
+    }
+
+    #[doc(hidden)]
+    pub fn end(&self) -> i64 {
+        self.end
     }
 
     fn take_next(&mut self) -> Option<i64> {

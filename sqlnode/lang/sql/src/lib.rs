@@ -71,6 +71,8 @@ pub use prepare::{
 pub use prepare::{
     RoutineCursor, RoutineEffects, RoutineInput, SuspendedCall, run_deferred_triggers, take_routine_effects,
 };
+#[doc(hidden)]
+pub use rockpool_catalog::sequence_value_key;
 pub use rockpool_catalog::sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
 pub use rockpool_catalog::session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,

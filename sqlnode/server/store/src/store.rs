@@ -1,5 +1,6 @@
 //! The transaction in which a SQL session's statements run.
 
+mod counters;
 pub(crate) mod two_phase;
 
 use std::cell::RefCell;
@@ -52,6 +53,8 @@ pub struct EngineStore {
     reservations: Reservations,
     /// The locks that were requested without a write. `PREPARE TRANSACTION` reserves those that are still held.
     read_locks: RefCell<BTreeMap<Vec<u8>, RowLockStrength>>,
+    /// The counters of the sequences from which values were reserved for this transaction.
+    counters: BTreeMap<Vec<u8>, counters::Reserved>,
 }
 
 /// The result of the last `peek`, valid until the next write, rollback or advance.
@@ -93,6 +96,7 @@ impl EngineStore {
             write_counts: WriteCounts::default(),
             reservations: Reservations::default(),
             read_locks: RefCell::default(),
+            counters: BTreeMap::new(),
         }
     }
 
@@ -113,6 +117,7 @@ impl EngineStore {
     pub fn begin_statement(&mut self, process: i32, single: bool) {
         (self.label, self.is_single) = (process, single);
         self.locks.get_mut().begin_statement();
+        self.forget_visible_counters();
         if self.read_locks.get_mut().len() > READ_LOCKS_MAX {
             self.prune_read_locks();
         }
@@ -155,6 +160,7 @@ impl EngineStore {
     pub fn transaction_mut(&mut self) -> &mut Transaction {
         self.peeked.take();
         self.reservations.forget_snapshot();
+
         &mut self.inner
     }
 
@@ -288,6 +294,9 @@ impl Store for EngineStore {
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        if let Some(reserved) = self.counters.get(key) {
+            return self.read_counter(key, reserved.last);
+        }
         self.inner.get(&self.database.stored_key(key)).map_err(store_error)
     }
 
@@ -297,6 +306,9 @@ impl Store for EngineStore {
     }
 
     fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        if let Some(reserved) = self.counters.get(key) {
+            return self.read_counter(key, reserved.last);
+        }
         let peeked = &mut self.peeked.borrow_mut()[usize::from(DatabaseId::is_escaped(key))];
         if let Some(peeked) = peeked.as_ref().filter(|peeked| peeked.key == key) {
             return Ok(peeked.value.clone());
@@ -378,11 +390,15 @@ impl Store for EngineStore {
     }
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
+        let key = if self.counters.contains_key(&key) { counters::pending_key(&key) } else { key };
         let key = self.prepare_write(key);
         buffer(key.capacity() + value.capacity(), || self.inner.put(key, value)).map_err(store_error)
     }
 
     fn delete(&mut self, key: Vec<u8>) -> Result<(), StoreError> {
+        if self.counters.contains_key(&key) {
+            return self.put(key, Vec::new());
+        }
         let key = self.prepare_write(key);
         buffer(key.capacity(), || self.inner.delete(key)).map_err(store_error)
     }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rockpool_sql::{SequenceBlock, SequenceRequest, SequenceValues};
+use rockpool_sqlstore::EngineStore;
 
 use super::{Database, DbError};
 
@@ -97,6 +98,7 @@ impl Database {
         &self,
         wanted: &SequenceRequest,
         numbers: &mut SequenceValues,
+        caller: &mut EngineStore,
     ) -> Result<bool, DbError> {
         let (held, key) = (&self.state.numbers, wanted.key());
         let _taking = held.taking.lock().await;
@@ -112,6 +114,7 @@ impl Database {
             taken => taken,
         };
         let Some(mut left) = taken? else { return Ok(false) };
+        caller.note_reserved_values(key.0, left.end());
         numbers.give(wanted, left.split(missing));
         held.store_block(key, left, size.min(BLOCK_SIZE_MAX));
         Ok(true)

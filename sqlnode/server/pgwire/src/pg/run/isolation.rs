@@ -154,8 +154,9 @@ impl Connection {
     /// version of the sequence.
     async fn allocate_values(&mut self, request: &SequenceRequest) -> Result<bool, SqlError> {
         let (values, slot) = (reserved_values(&mut self.execution)?, &self.registered.slot);
+        let store = begun(&mut self.transaction)?.store_mut();
         tokio::select! {
-            taken = self.database.allocate_values(request, values) => taken.map_err(sql_error),
+            taken = self.database.allocate_values(request, values, store) => taken.map_err(sql_error),
             () = slot.cancelled() => Err(slot.cancellation_error()),
         }
     }

@@ -30,14 +30,17 @@ impl Connection {
     }
 
     /// Commits an ordinary transaction. That fails if one was prepared in its tables after its snapshot, so a block first
-    /// advances where two-phase commit is in use.
+    /// advances where two-phase commit is in use. So does a transaction that has changed a sequence after using it.
     pub(super) async fn commit_on_recent_snapshot(
         &mut self,
         mut transaction: Transaction,
     ) -> Result<Option<Timestamp>, DbError> {
         let store = transaction.store();
-        if !self.session.is_single_statement() && !store.is_read_only() && store.sees_two_phase_commit() {
+        let may_meet_prepared =
+            !self.session.is_single_statement() && !store.is_read_only() && store.sees_two_phase_commit();
+        if may_meet_prepared || store.has_pending_counters() {
             Box::pin(transaction.advance_read_snapshot(&self.database, AdvanceTarget::Latest)).await?;
+            transaction.store_mut().write_pending_counters().map_err(DbError::Sql)?;
         }
         self.database.commit(transaction).await
     }
@@ -47,6 +50,7 @@ impl Connection {
         // A transaction without writes is serialized at its snapshot, so its reads need no reservation.
         transaction.store_mut().try_drop_reads();
         transaction.advance_read_snapshot(&self.database, AdvanceTarget::Latest).await.map_err(sql_error)?;
+        transaction.store_mut().write_pending_counters()?;
         if transaction.store().holds_locks() {
             transaction.acquire_pending_locks(&self.database).await.map_err(sql_error)?;
         }
