@@ -50,6 +50,11 @@ pub trait Backends {
     /// Signals the session `pid`, and waits up to `wait` for its end. Only a `superuser` may signal another role's
     /// session. Returns false and warns the client if the session is not found or does not end in time.
     fn signal(&self, pid: i32, signal: BackendSignal, superuser: bool, wait: Duration) -> Result<bool>;
+    /// Like [`Backends::signal`], for a caller that may signal only the sessions of `only_role`, if that is given.
+    #[doc(hidden)]
+    fn signal_as(&self, pid: i32, signal: BackendSignal, only_role: Option<&str>, wait: Duration) -> Result<bool> {
+        self.signal(pid, signal, only_role.is_none(), wait)
+    }
     fn sleep(&self, duration: Duration) -> Result<()>;
     /// Returns the current time, in microseconds since the Unix epoch.
     fn now_us(&self) -> i64;

@@ -2,9 +2,10 @@
 //! deterministic.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use crate::acl::{Privileges, RoleMembership};
-use crate::backends::{Backends, CursorInfo};
+use crate::backends::{BackendSignal, Backends, CursorInfo};
 use crate::error::{Result, SqlError, SqlState};
 use crate::locks::AdvisoryLocks;
 use crate::store::Store;
@@ -49,6 +50,11 @@ pub trait CatalogLookup {
     #[doc(hidden)]
     fn try_roles(&self, store: Option<&dyn Store>) -> Result<Vec<Role>> {
         Ok(self.roles(store))
+    }
+    /// Returns the roles that need each privilege besides the current user, because their code is running.
+    #[doc(hidden)]
+    fn limiting_roles(&self) -> Vec<String> {
+        Vec::new()
     }
     /// Returns the name of the schema that contains a relation.
     fn schema_of(&self, oid: u32) -> Option<String>;
@@ -427,6 +433,29 @@ impl<'a> EvalContext<'a> {
     /// Returns whether the session's role is a superuser, as its transaction sees it.
     pub fn is_superuser(&self) -> bool {
         self.catalog.roles(self.store).iter().any(|role| role.superuser && role.name == self.user)
+    }
+
+    /// Returns the current user and the [limiting roles](CatalogLookup::limiting_roles), except for superusers.
+    #[doc(hidden)]
+    pub fn restricted_roles(&self) -> Result<Vec<String>> {
+        let (all, mut acting) = (self.catalog.try_roles(self.store)?, self.catalog.limiting_roles());
+        acting.push(self.user.to_owned());
+        acting.retain(|name| !all.iter().any(|role| role.superuser && role.name == *name));
+        Ok(acting)
+    }
+
+    /// Signals a session with the privileges of the running code, which need not be those of the login role.
+    #[doc(hidden)]
+    pub fn signal_backend(&self, pid: i32, signal: BackendSignal, wait: Duration) -> Result<bool> {
+        let backends = self.backends().ok_or_else(|| SqlError::unsupported("signalling outside of a session"))?;
+        let roles = self.restricted_roles()?;
+        if roles.iter().any(|role| *role != roles[0]) {
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "code of another role's table may not signal sessions",
+            ));
+        }
+        backends.signal_as(pid, signal, roles.first().map(String::as_str), wait)
     }
 
     /// Returns the part of the context needed to parse and format values as text.

@@ -2,7 +2,8 @@
 
 use std::cell::Cell;
 
-use rockpool_catalog::access::{Authority, Securable};
+use rockpool_catalog::access::membership::is_superuser;
+use rockpool_catalog::access::{Authority, Securable, denied_error};
 use rockpool_catalog::sequences::read_position;
 use rockpool_catalog::session::{SessionInfo, search_path};
 use rockpool_catalog::{Catalog, FIRST_USER_OID, NAME_BYTES_MAX, PolicyCondition, Relation, truncate_name};
@@ -198,6 +199,12 @@ impl CatalogLookup for NameResolver<'_> {
         crate::system::list_roles(self.catalog_with_dependency(), store, self.session)
     }
 
+    fn limiting_roles(&self) -> Vec<String> {
+        let mut roles = self.host.map(|host| host.limiting_roles()).unwrap_or_default();
+        roles.extend(self.table_owner().map(|owner| owner.role.to_owned()));
+        roles
+    }
+
     fn privileges(&self, role: &str, oid: u32, column: Option<usize>) -> Option<Privileges> {
         let catalog = self.catalog_with_dependency();
         let authority = Authority::of(catalog, self.session, role);
@@ -234,7 +241,16 @@ impl CatalogLookup for NameResolver<'_> {
     }
 
     fn authorize_setting(&self, name: &str, value: &str, store: Option<&dyn Store>) -> Result<()> {
-        if is_role_setting(name) && self.table_owner().is_some() {
+        let limiting = self.limiting_roles();
+        // The session applies the change after the statement, and then knows only its own role.
+        let mut acting = limiting.iter().chain([&self.session.user]);
+        if name == "session_replication_role"
+            && value.trim().eq_ignore_ascii_case("replica")
+            && !acting.all(|role| is_superuser(&self.catalog.access, role))
+        {
+            return Err(denied_error(format!("permission denied to set parameter \"{name}\"")));
+        }
+        if is_role_setting(name) && !limiting.is_empty() {
             let message = format!("cannot set parameter \"{name}\" within security-restricted operation");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }

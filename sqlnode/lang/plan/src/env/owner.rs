@@ -8,6 +8,7 @@ use rockpool_catalog::Table;
 use rockpool_catalog::access::Authority;
 use rockpool_catalog::access::membership::{has_open_access, is_superuser, reaches_superuser};
 use rockpool_catalog::session::lock_session_state;
+use rockpool_types::CatalogLookup;
 
 use super::Runtime;
 
@@ -56,9 +57,7 @@ impl<'a> Runtime<'a> {
 
     /// Returns the roles that need a privilege besides the current user.
     pub fn limiting_roles(&self) -> Vec<String> {
-        let mut roles = self.host().map(|host| host.limiting_roles()).unwrap_or_default();
-        roles.extend(self.names.table_owner().map(|owner| owner.role.to_owned()));
-        roles
+        self.names.limiting_roles()
     }
 
     /// Switches to the owner of a table whose rows a foreign key's action changes.

@@ -49,12 +49,11 @@ fn pg_stat_activity(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<
         Some(backends) => backends.list()?,
         None => vec![own_session(catalog, context)],
     };
-    let roles = inherited_roles(&catalog.access, context.user);
-    let sees_all = context.is_superuser() || MONITORING_ROLES.iter().any(|role| roles.contains(role));
-    Ok(sessions
-        .iter()
-        .map(|session| row(session, sees_all || roles.contains(session.role.as_str()), catalog))
-        .collect())
+    let readers = context.restricted_roles()?;
+    let mut limits: Vec<_> = readers.iter().map(|reader| inherited_roles(&catalog.access, reader)).collect();
+    limits.retain(|roles| !MONITORING_ROLES.iter().any(|role| roles.contains(role)));
+    let is_visible = |session: &BackendInfo| limits.iter().all(|roles| roles.contains(session.role.as_str()));
+    Ok(sessions.iter().map(|session| row(session, is_visible(session), catalog)).collect())
 }
 
 /// Describes the only session that there is outside a server.

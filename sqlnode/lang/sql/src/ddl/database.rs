@@ -205,7 +205,8 @@ impl<'a> Ddl<'a> {
                 return Ok(());
             }
             for other in others.iter().filter(|_| force) {
-                backends.signal(other.pid, BackendSignal::Terminate, self.authority().is_superuser, Duration::ZERO)?;
+                let only_role = (!self.authority().is_superuser).then_some(session.user.as_str());
+                backends.signal_as(other.pid, BackendSignal::Terminate, only_role, Duration::ZERO)?;
             }
             backends.sleep(SESSION_POLL_INTERVAL)?;
         }

@@ -11,14 +11,14 @@ use crate::datum::{UNIX_OFFSET_MICROS, Value};
 use crate::error::{Result, SqlError, SqlState};
 
 fn backends<'a>(call: &Call<'a>) -> Result<&'a dyn Backends> {
-    call.context.backends().ok_or_else(|| SqlError::unsupported("sleeping or signalling outside of a session"))
+    call.context.backends().ok_or_else(|| SqlError::unsupported("sleeping outside of a session"))
 }
 
 fn signal(a: &[Value], call: &Call<'_>, signal: BackendSignal) -> Result<Value> {
     let wait_ms = u64::try_from(a.get(1).map_or(0, int_arg))
         .map_err(|_| SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, "\"timeout\" must not be negative"))?;
     let (pid, wait) = (int_arg(&a[0]) as i32, Duration::from_millis(wait_ms));
-    backends(call)?.signal(pid, signal, call.context.is_superuser(), wait).map(Value::Bool)
+    call.context.signal_backend(pid, signal, wait).map(Value::Bool)
 }
 
 fn sleep(a: &[Value], call: &Call<'_>) -> Result<Value> {

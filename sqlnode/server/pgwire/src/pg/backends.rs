@@ -136,10 +136,9 @@ impl SessionBackends {
     }
 
     /// Sends a signal and records it in the audit log. Returns whether the session got it.
-    async fn send_signal(&self, pid: i32, signal: Signal, superuser: bool) -> Result<bool, SqlError> {
-        let only_role = (!superuser).then(|| self.activity.role.to_string());
+    async fn send_signal(&self, pid: i32, signal: Signal, only_role: Option<String>) -> Result<bool, SqlError> {
         let action = if signal == Signal::Terminate { "session.terminate" } else { "session.cancel" };
-        let category = if superuser { Category::Admin } else { Category::User };
+        let category = if only_role.is_none() { Category::Admin } else { Category::User };
         let record = Record::new(category, &self.activity.role, self.activity.from, action, format!("pid {pid}"));
         let record = self.shared.audit.begin(record);
         let request = wire::SignalSqlSessionRequest { pid, signal: signal.into(), only_role };
@@ -201,8 +200,18 @@ impl Backends for SessionBackends {
     }
 
     fn signal(&self, pid: i32, signal: BackendSignal, superuser: bool, wait: Duration) -> Result<bool, SqlError> {
+        self.signal_as(pid, signal, (!superuser).then_some(&*self.activity.role), wait)
+    }
+
+    fn signal_as(
+        &self,
+        pid: i32,
+        signal: BackendSignal,
+        only_role: Option<&str>,
+        wait: Duration,
+    ) -> Result<bool, SqlError> {
         let signal = if signal == BackendSignal::Terminate { Signal::Terminate } else { Signal::Cancel };
-        let sent = self.wait_for(self.send_signal(pid, signal, superuser))??;
+        let sent = self.wait_for(self.send_signal(pid, signal, only_role.map(str::to_owned)))??;
         if !sent || wait.is_zero() {
             return Ok(sent);
         }
