@@ -6,8 +6,10 @@ use sqlparser::ast::{ArrayElemTypeDef, DataType, Ident, ObjectName, ObjectNamePa
 /// The only item of a select list that was written empty. No statement can spell this name.
 pub const EMPTY_LIST_MARKER: &str = "\0empty";
 
-/// Lowercases an identifier unless it is quoted, as PostgreSQL does.
+/// Lowercases an identifier unless it is quoted, as PostgreSQL does. It is also the budget's checkpoint in every loop over
+/// a statement's names.
 pub fn case_fold_ident(ident: &Ident) -> String {
+    rockpool_budget::checkpoint();
     match ident.quote_style {
         Some(_) => ident.value.clone(),
         None => ident.value.to_lowercase(),

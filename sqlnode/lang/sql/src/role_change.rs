@@ -49,7 +49,7 @@ impl RoleChange {
         authority.is_superuser = is_stored_superuser(&session.user, store, &catalog)?;
         let (attributes, access) = (Attributes::of(ast), catalog.access.clone());
         let mut planner = Planner { role, ast, attributes, authority, catalog: &catalog, store, session, access };
-        role.names.iter().try_for_each(|name| planner.plan(name))?;
+        role.names.iter().try_for_each(|name| session.limits.check_cancel().and_then(|()| planner.plan(name)))?;
         let after = planner.access;
         let valid_until = expiry_clause(ast).map_or(Ok(None), |time| read_expiry(time, &catalog, session))?;
         Ok(RoleChange { after, valid_until, before: catalog, may_revoke: role.action != RoleAction::Create })

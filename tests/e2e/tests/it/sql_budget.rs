@@ -47,6 +47,11 @@ fn deep() -> Vec<Case> {
         case("stored", format!("CREATE TABLE s (g int CHECK ({sum} > 0)); INSERT INTO s VALUES (0)"), "23514"),
         case("shown", "CREATE TABLE s (g int DEFAULT 1@); SELECT length(pg_get_expr(adbin, adrelid)) > 900 FROM pg_attrdef WHERE adrelid = 's'::regclass".replace('@', &"+1".repeat(900)), "t"),
     ];
+    let function =
+        |default: &str| format!("CREATE OR REPLACE FUNCTION e(a int = {default}) RETURNS int RETURN 1; COMMIT;");
+    let growing = function(&format!("e(){}", "+1".repeat(900)));
+    cases.push(case("growing default", function("1") + &growing.repeat(5), "54001"));
+    cases.push(case("listed default", "SELECT length(pg_get_function_arguments('e'::regproc)) > 900", "t"));
     for link in [" ISNULL", " NOTNULL", " OPERATOR(+) 1", " XOR 1", " OVERLAPS 1", " MINUS SELECT 1"] {
         cases.push(case(link, format!("SELECT 1{}", link.repeat(30_000)), "54001"));
     }
@@ -66,6 +71,17 @@ fn wide() -> Vec<Case> {
             "CASE",
             format!("SELECT CASE g + 4999 {} END FROM t", list("WHEN # THEN @", 5_000).replace(',', "")),
             "4999",
+        ),
+        case("column definitions", format!("SELECT FROM json_to_record('{{}}') r({})", list("a# int", 5_000)), "54011"),
+        case("NATURAL", format!("SELECT 1 FROM (VALUES ({0})) a NATURAL JOIN (VALUES ({0})) b", list("#", 1_000)), "1"),
+        case("named windows", format!("SELECT rank() OVER w1 FROM t WINDOW {}", list("w# AS ()", 5_000)), "1"),
+        case(
+            "SEARCH",
+            format!(
+                "WITH RECURSIVE c(g) AS (TABLE t UNION TABLE c) SEARCH DEPTH FIRST BY {} SET s TABLE c",
+                list("a#", 5_000)
+            ),
+            "42601",
         ),
         case("aggregates", format!("SELECT {} {rows}", list("max(repeat('x', 30000000 + g + #))", 100)), "53200"),
         case("windows", format!("SELECT {} {rows}", list("max(repeat('x', 30000000 + g + #)) OVER ()", 100)), "53200"),
@@ -228,6 +244,16 @@ fn a_single_call_stops_at_the_quota() -> Result<()> {
 #[test]
 fn assignments_to_subscripts_do_not_copy_each_other() -> Result<()> {
     check("", assignments())
+}
+
+#[test]
+fn loops_over_long_lists_time_out() -> Result<()> {
+    let row = list("1", 20_000);
+    let cases = vec![
+        case("NATURAL", format!("SELECT FROM (VALUES ({row})) a NATURAL JOIN (VALUES ({row})) b"), "57014 53200"),
+        case("default names", format!("CREATE TABLE c ({})", list("CHECK (true)", 5_000)), "57014"),
+    ];
+    check("SET statement_timeout = 1000", cases)
 }
 
 #[test]

@@ -140,7 +140,8 @@ impl Binder<'_> {
                 return Ok((plan, scope));
             }
             JoinConstraint::Natural => {
-                let right: Vec<&str> = right_scope.star_columns().map(|column| column.name.as_str()).collect();
+                let right: std::collections::BTreeSet<&str> =
+                    right_scope.star_columns().map(|column| column.name.as_str()).collect();
                 let shared = left_scope.star_columns().filter(|column| right.contains(&column.name.as_str()));
                 shared.map(|column| column.name.clone()).collect()
             }
@@ -160,6 +161,7 @@ impl Binder<'_> {
         let mut merged = Vec::new();
         let mut computed = Vec::new();
         for name in names {
+            rockpool_budget::checkpoint();
             let take = |scope: &mut Scope, side: &str| -> Result<ScopeColumn> {
                 let Some(found) = scope.find_column(name)?.cloned() else {
                     let message = format!("column \"{name}\" specified in USING clause does not exist in {side} table");

@@ -11,6 +11,9 @@ use super::call::{CallParts, with_stars_as_rows};
 use super::record::Fields;
 use super::{Binder, Scope, ScopeColumn, ScopeTable};
 
+/// Maximum length of a column definition list, as in PostgreSQL.
+const DEFINED_COLUMNS_MAX: usize = 1_600;
+
 /// The functions with two outputs. Each output has a name, and an internal function that produces it.
 const TWO_OUTPUT_FUNCTIONS: [(&str, [(&str, &str); 2]); 6] = [
     ("jsonb_each", [("key", "jsonb_object_keys"), ("value", "jsonb_object_values")]),
@@ -344,6 +347,10 @@ impl Binder<'_> {
             ));
         }
         let definitions = alias.map_or(&[][..], |alias| &alias.columns);
+        if definitions.len() > DEFINED_COLUMNS_MAX {
+            let message = format!("column definition lists can have at most {DEFINED_COLUMNS_MAX} entries");
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message).at(pos.get()));
+        }
         let mut fields: Vec<(String, Type)> = Vec::new();
         for definition in definitions {
             let (name, Some(ty)) = (case_fold_ident(&definition.name), &definition.data_type) else { break };

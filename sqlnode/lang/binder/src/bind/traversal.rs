@@ -30,6 +30,7 @@ impl OwnColumns {
         let names: Vec<String> = wanted.iter().map(case_fold_ident).collect();
         let (mut in_base, mut in_step) = (Vec::new(), Vec::new());
         for (at, name) in names.iter().enumerate() {
+            rockpool_budget::checkpoint();
             if names[..at].contains(name) {
                 return Err(SqlError::new(
                     SqlState::DUPLICATE_COLUMN,

@@ -30,7 +30,7 @@ pub(super) enum WindowCalls {
 /// The windows of one SELECT.
 #[derive(Default)]
 pub(super) struct Windows {
-    named: Vec<(String, WindowDefinition)>,
+    named: std::collections::BTreeMap<String, WindowDefinition>,
     pub(super) used: Vec<Window>,
 }
 
@@ -51,14 +51,14 @@ impl Binder<'_> {
         let mut windows = Windows::default();
         for ast::NamedWindowDefinition(ident, definition) in definitions {
             let (name, pos) = (case_fold_ident(ident), self.ident_position(ident));
-            if windows.named.iter().any(|(other, _)| *other == name) {
+            if windows.named.contains_key(&name) {
                 return Err(windowing_error(format!("window \"{name}\" is already defined")).at(pos));
             }
             let ast::NamedWindowExpr::WindowSpec(spec) = definition else {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "a window definition needs parentheses").at(pos));
             };
             let definition = self.bind_window_definition(spec, &windows).map_err(|error| error.at(pos))?;
-            windows.named.push((name, definition));
+            windows.named.insert(name, definition);
         }
         self.windows = WindowCalls::Allowed(windows);
         Ok(())
@@ -165,7 +165,7 @@ impl Binder<'_> {
 
     fn copy_named_window(&self, ident: &ast::Ident, windows: &Windows) -> Result<WindowDefinition> {
         let name = case_fold_ident(ident);
-        let Some((_, definition)) = windows.named.iter().find(|(known, _)| *known == name) else {
+        let Some(definition) = windows.named.get(&name) else {
             let message = format!("window \"{name}\" does not exist");
             return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(self.ident_position(ident)));
         };

@@ -328,6 +328,7 @@ impl<'a> CatalogWriter<'a> {
 
     /// Removes the comments on an object and its columns, and its place in a partition tree.
     pub fn drop_comments(&mut self, oid: u32) -> Result<()> {
+        rockpool_budget::checkpoint();
         self.drop_partition_entries(oid)?;
         let end = comment_key(oid + 1, 0);
         let found = self.store.scan(&comment_key(oid, 0), &end, Direction::Forward)?;
@@ -360,6 +361,7 @@ impl<'a> CatalogWriter<'a> {
 
     /// Stores a table. Fails while it has a job, whose end would undo the change.
     pub fn put_table(&mut self, table: &Table) -> Result<()> {
+        rockpool_budget::checkpoint();
         self.catalog.table_by_id(table.id).map_or(Ok(()), |before| require_no_job(before))?;
         self.put_table_after_job(table)
     }

@@ -18,6 +18,13 @@ impl Limits {
         rockpool_budget::run(|| self.budget(prepaid_bytes), stage)?
     }
 
+    /// Fails if the statement was cancelled. This is for loops that run outside [`Self::enforce`].
+    #[doc(hidden)]
+    pub fn check_cancel(&self) -> Result<()> {
+        let is_cancelled = self.cancel.as_ref().is_some_and(|flag| flag.load(std::sync::atomic::Ordering::Relaxed));
+        if is_cancelled { Err(Exceeded::Cancelled.into()) } else { Ok(()) }
+    }
+
     /// Fails if one statement may not use this much memory.
     #[doc(hidden)]
     #[inline]

@@ -394,7 +394,7 @@ fn parse_statements(
             _ => return Err(syntax_error_near(&next, source)),
         };
         if let StatementKind::Role(role) = &mut kind
-            && users.contains(&first.span.start)
+            && users.binary_search(&first.span.start).is_ok()
         {
             // CREATE USER differs from CREATE ROLE only in defaulting to LOGIN.
             role.login = role.login.or(Some(true));

@@ -105,6 +105,7 @@ pub(super) fn respell(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut respeller = Respeller { out: Vec::with_capacity(tokens.len()), ..Respeller::default() };
     let mut rest = tokens;
     while !rest.is_empty() {
+        rockpool_budget::checkpoint();
         let taken = respeller
             .replace(rest)
             .or_else(|| respeller.replace_in_query(rest))

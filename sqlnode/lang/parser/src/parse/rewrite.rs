@@ -182,6 +182,7 @@ impl Rewriter<'_> {
 
     /// Returns the index of the bracket that closes the one at `open`.
     fn closing_bracket(&self, open: usize) -> Option<usize> {
+        rockpool_budget::checkpoint();
         let mut depth = 0usize;
         for (at, token) in self.tokens.iter().enumerate().skip(open) {
             match token.token {
@@ -235,6 +236,7 @@ impl Rewriter<'_> {
 
     /// Copies or rewrites the tokens at `at`. Returns the index at which to continue.
     fn rewrite_at(&mut self, at: usize) -> Result<usize> {
+        rockpool_budget::checkpoint();
         match &self.tokens[at].token {
             Token::SemiColon => {
                 self.copy_tokens(at..at + 1);

@@ -59,6 +59,7 @@ pub(super) fn respell_table_clauses(tokens: Vec<TokenWithSpan>) -> Vec<TokenWith
 fn respell_definition(mut rest: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
     let mut definition = Definition { creates: is_word(rest.first(), "CREATE"), ..Definition::default() };
     while !rest.is_empty() {
+        rockpool_budget::checkpoint();
         let taken = definition.replace(rest).unwrap_or_else(|| definition.copy(&rest[0]));
         rest = &rest[taken..];
     }

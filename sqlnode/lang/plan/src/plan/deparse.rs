@@ -42,6 +42,14 @@ pub fn deparse(expr: &Expr, style: &Deparser<'_>) -> String {
     }
 }
 
+/// A longer chain of operators has no inner parentheses, since the parser limits their depth and must read a dump.
+const NESTED_CHAIN_MAX: usize = 24;
+
+/// Returns true if both operators associate to the left with the same precedence.
+fn chains_with(one: &str, other: &str) -> bool {
+    [&["+", "-"][..], &["*", "/", "%"], &["||"]].iter().any(|level| level.contains(&one) && level.contains(&other))
+}
+
 /// Placeholder for expressions that can't occur in the catalog.
 const UNSUPPORTED_PLACEHOLDER: &str = "?";
 
@@ -208,9 +216,24 @@ impl Deparser<'_> {
     }
 
     fn render_operator(&self, left: &Expr, symbol: &str, right: &Expr, parent: ParentKind) -> String {
-        let (left, right) =
-            (self.render_expr(left, ParentKind::Operator), self.render_expr(right, ParentKind::Operator));
-        self.parenthesize(format!("{left} {symbol} {right}"), self.needs_no_parentheses(parent))
+        let (mut first, mut links) = (left, vec![(symbol, right)]);
+        while let Expr::Call { function, args, .. } = first
+            && let [left, right] = &args[..]
+            && function.routine().is_none()
+            && chains_with(function.name, symbol)
+        {
+            links.push((function.name, right));
+            first = left;
+        }
+        if links.len() <= NESTED_CHAIN_MAX {
+            first = left;
+            links.truncate(1);
+        }
+        let mut text = self.render_expr(first, ParentKind::Operator);
+        for (symbol, operand) in links.into_iter().rev() {
+            text.extend([" ", symbol, " ", &self.render_expr(operand, ParentKind::Operator)]);
+        }
+        self.parenthesize(text, self.needs_no_parentheses(parent))
     }
 
     fn render_routine_call(&self, oid: u32, args: &[Expr]) -> String {

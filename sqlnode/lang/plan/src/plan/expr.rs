@@ -479,6 +479,7 @@ impl Expr {
 
     /// Returns true if two expressions are structurally equal, ignoring source positions.
     pub fn is_structurally_equal(&self, other: &Expr) -> bool {
+        rockpool_budget::checkpoint();
         let alike = match (self, other) {
             (Expr::Constant(a, ta), Expr::Constant(b, tb)) => ta == tb && format!("{a:?}") == format!("{b:?}"),
             (Expr::Param(a, _), Expr::Param(b, _)) => a == b,

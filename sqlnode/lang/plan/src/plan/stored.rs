@@ -17,6 +17,10 @@ use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 
 use super::{ColumnId, CompareOp, Expr, Intrinsic, Position, SequenceCall};
 
+/// Maximum depth of a stored expression, which every role must be able to list and dump. The parser's limits do not bound
+/// it, since a call takes in the defaults of its routine.
+const DEPTH_MAX: usize = 3_200;
+
 const TAG_CONSTANT: u8 = 1;
 const TAG_COLUMN: u8 = 2;
 const TAG_WHOLE_ROW: u8 = 3;
@@ -52,9 +56,9 @@ const SEQUENCE_CALLS: [SequenceCall; 4] =
 /// Encodes an expression for the catalog. Its columns must belong to one table and be identified [by
 /// position](ColumnId::at_position).
 pub fn encode_stored_expr(expr: &Expr) -> Result<StoredExpr> {
-    let mut encoder = Encoder { out: Writer::new(), columns: BTreeSet::new(), relations: BTreeSet::new() };
+    let mut encoder = Encoder { out: Writer::new(), columns: BTreeSet::new(), relations: BTreeSet::new(), depth: 0 };
     encoder.encode_expr(expr)?;
-    let Encoder { out, columns, relations } = encoder;
+    let Encoder { out, columns, relations, .. } = encoder;
     Ok(StoredExpr::new(columns.into_iter().collect(), relations.into_iter().collect(), out.finish())
         .with_user_types(user_types_in(expr)))
 }
@@ -97,6 +101,7 @@ struct Encoder {
     out: Writer,
     columns: BTreeSet<usize>,
     relations: BTreeSet<u32>,
+    depth: usize,
 }
 
 /// Encodes an enum value as its index in a constant list.
@@ -125,6 +130,18 @@ impl Encoder {
 
     fn encode_expr(&mut self, expr: &Expr) -> Result<()> {
         rockpool_budget::checkpoint();
+        if self.depth == DEPTH_MAX {
+            return Err(SqlError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "the expression is nested too deeply to be stored",
+            )
+            .with_hint("The default arguments of the functions that it calls count too."));
+        }
+        self.depth += 1;
+        self.encode_by_kind(expr).map(|()| self.depth -= 1)
+    }
+
+    fn encode_by_kind(&mut self, expr: &Expr) -> Result<()> {
         match expr {
             Expr::Constant(value, ty) => {
                 if let (Value::Oid(oid), Type::Regclass) = (value, ty) {

@@ -134,6 +134,7 @@ impl Ddl<'_> {
         self.drop_policies_using(|id| going.contains_key(&id) || table_of(id).is_some(), cascade)?;
         let mut changed: BTreeMap<u32, Table> = BTreeMap::new();
         for table in tables {
+            rockpool_budget::checkpoint();
             for (child, key) in
                 self.catalog.foreign_keys_to_rows(table.id).filter(|(child, _)| table_of(child.id).is_none())
             {

@@ -10,6 +10,7 @@ use super::{Ddl, fail};
 /// shortened until the name fits.
 pub(super) fn default_name(owner: &str, columns: &str, label: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let candidate = |label: String| {
+        rockpool_budget::checkpoint();
         let room = NAME_BYTES_MAX - label.len() - 1 - usize::from(!columns.is_empty());
         let second = columns.len().min(room.saturating_sub(owner.len()).max(room / 2));
         let parts = [truncate_name(owner, room - second), truncate_name(columns, second), &label];

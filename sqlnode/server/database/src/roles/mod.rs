@@ -179,10 +179,11 @@ fn change_roles(
     let change = executor.with_store(|store, _, caches| RoleChange::check(parsed, store, session, caches))?;
     let mut had_superuser = false;
     for name in &statement.names {
+        session.limits.check_cancel()?;
         let stored = executor.with_store(|store, _, caches| rockpool_sql::stored_role(name, store, caches))?;
         had_superuser |= stored.is_some_and(|it| it.role.superuser) && has_usable_superuser(executor)?;
     }
-    write_role_rows(&mut executor.tx(), statement, verifier, change.valid_until())?;
+    write_role_rows(&mut executor.tx(), statement, verifier, change.valid_until(), session)?;
     if had_superuser && !has_usable_superuser(executor)? {
         return Err(lockout_error().into());
     }
@@ -229,8 +230,10 @@ fn write_role_rows(
     statement: &RoleStatement,
     verifier: Option<&str>,
     valid_until: Option<&Value>,
+    session: &SessionInfo,
 ) -> Result<(), DbError> {
     for name in &statement.names {
+        session.limits.check_cancel()?;
         let key = [Value::text(name)];
         match statement.action {
             RoleAction::Create if tx.query_opt("SELECT 1 FROM system.roles WHERE name = $1", &key)?.is_some() => {

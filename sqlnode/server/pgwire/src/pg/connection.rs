@@ -543,7 +543,9 @@ impl Connection {
             store.begin_statement(self.registered.process, false);
             return tokio::task::block_in_place(|| executor.execute(statement.text(), store, info)).map(|(tag, _)| tag);
         }
-        let tag = roles::execute_role_statement(database, info, statement, role).await?;
+        let tag = roles::execute_role_statement(database, info, statement, role)
+            .await
+            .map_err(|error| self.with_cancel_cause(error))?;
         self.shared.sessions.trigger_role_recheck();
         self.update_root_password(role);
         Ok(tag)

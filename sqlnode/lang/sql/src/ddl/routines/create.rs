@@ -39,6 +39,7 @@ pub(super) fn reject_internal_schema(schema: &str) -> Result<()> {
 
 pub(super) fn check_options(options: &[RoutineOption]) -> Result<()> {
     for (at, option) in options.iter().enumerate() {
+        rockpool_budget::checkpoint();
         match option {
             RoutineOption::Unsupported(what) => return Err(SqlError::unsupported(what)),
             RoutineOption::Set(..) | RoutineOption::Reset(_) => {}
