@@ -77,6 +77,21 @@ async fn kept_plans_follow_the_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stored_literals_keep_their_meaning() {
+    run_script("stored_literals").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_may_change_a_sequence_that_it_has_used() {
+    run_script("sequence_resets").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signals_and_settings_need_the_privileges_of_the_current_role() {
+    run_script("current_role").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_prepared_transaction_outlives_its_node_and_leader() {
     let (store, servers) = start_nodes().await;
     let (first, second) = (servers[0].connect().await, servers[1].connect().await);

@@ -39,7 +39,9 @@ impl Binder<'_> {
             Ast::Identifier(ident) => self.bind_column_name(std::slice::from_ref(ident)),
             Ast::CompoundIdentifier(parts) => self.bind_column_name(parts),
             Ast::QualifiedWildcard(name, _) => self.bind_star_as_row(name),
-            Ast::Value(value) => self.bind_literal(&value.value, self.position(value.span).into()),
+            Ast::Value(value) => self
+                .bind_literal(&value.value, self.position(value.span).into())
+                .inspect(|bound| self.note_literal(bound, value.span.start)),
             Ast::TypedString(typed) => {
                 let ty = self.bind_type(&typed.data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
                 // Unlike casts to these types, the literals `bit '101'` and `char 'abc'` keep their length.
@@ -48,6 +50,7 @@ impl Binder<'_> {
                     _ => ty,
                 };
                 let text = self.bind_literal(&typed.value.value, Position::default())?;
+                self.note_literal(&text, typed.value.span.start);
                 self.coerce(text, &ty, CastContext::Explicit, self.position(typed.value.span).into())
             }
             Ast::BinaryOp { .. } => self.bind_binary_chain(ast),

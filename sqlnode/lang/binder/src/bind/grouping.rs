@@ -5,7 +5,7 @@ use rockpool_plan::{AggregateCall, ColumnId, Expr, GroupingSets, Position};
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr};
 
-use super::select::{SelectListItem, column_ordinal, find_written_item};
+use super::select::{SelectListItem, column_ordinal};
 use super::{Aggregates, Binder, Scope};
 
 const GROUPING_SETS_MAX: usize = 4_096;
@@ -189,7 +189,7 @@ impl Binder<'_> {
                 return Ok(item.expr.clone());
             }
         }
-        find_written_item(items, ast).map_or_else(|| self.bind_grouping_key(ast), |at| Ok(items[at].expr.clone()))
+        self.find_written_item(items, ast).map_or_else(|| self.bind_grouping_key(ast), |at| Ok(items[at].expr.clone()))
     }
 
     /// Binds an expression by which rows are grouped or partitioned.

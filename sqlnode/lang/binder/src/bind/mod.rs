@@ -38,6 +38,7 @@
 //!   traversal            SEARCH and CYCLE
 //!   routines             user-defined functions and their variables
 //!   foreign_key_actions  cascades and other referential actions
+//!   literals             the session-dependent literals of definitions that are stored as text
 //!   stored               expressions stored in the catalog: defaults, checks, index predicates
 //! ```
 //!
@@ -56,6 +57,7 @@ mod expr;
 mod foreign_key_actions;
 mod from;
 mod grouping;
+mod literals;
 mod lock;
 mod merge;
 mod named_arguments;
@@ -92,6 +94,7 @@ use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Span;
 
 pub use explain::{ExplainOptions, explain_options};
+pub use literals::SessionLiterals;
 pub use routines::{RoutineUsage, Shape, Variables, aggregate_function, bind_variable_type, choose_by_types};
 pub use types::bind_type;
 
@@ -234,6 +237,8 @@ pub struct Binder<'a> {
     record_fields: std::collections::BTreeMap<ColumnId, record::Fields>,
     pub collations: collation::Collations,
     views: relation::ViewContext,
+    /// Set while a definition that is stored as text is bound.
+    literals: Option<literals::Literals>,
     pub routines: routines::RoutineContext,
     /// Stored tables referenced anywhere in the statement.
     touched: Vec<TableAccess>,
@@ -301,6 +306,7 @@ impl<'a> Binder<'a> {
             record_fields: Default::default(),
             collations: collation::Collations::new(catalog),
             views: Default::default(),
+            literals: None,
             routines: Default::default(),
             once: CacheIdAllocator::default(),
             scopes: vec![],
@@ -447,6 +453,7 @@ impl<'a> Binder<'a> {
         {
             return self.coerce_collated(id, expr, to, context, position);
         }
+        self.note_literal_type(&expr, to);
         match expr {
             Expr::Param(number, Type::Unknown) => {
                 // A parameter gets the base type. A modifier such as a length is applied by casting its value.

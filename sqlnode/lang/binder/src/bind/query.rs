@@ -332,6 +332,9 @@ impl Binder<'_> {
         for arm in run.arms {
             let mut columns = Vec::new();
             for (column, ty) in arm.columns.iter().zip(types) {
+                if column.ty == Type::Unknown {
+                    self.note_column_type(&arm.plan, column.id, ty);
+                }
                 let expr = Expr::column(column.id, column.ty.clone());
                 let expr = self.coerce(expr, ty, CastContext::Implicit, Position::default())?;
                 columns.push((self.new_column_id(), expr));

@@ -85,6 +85,9 @@ impl Binder<'_> {
             return Ok(bound);
         }
         let (mut plan, entry) = self.bind_relation(name, &parts).map_err(|error| error.at(pos))?;
+        if self.literals.is_some() && !self.views.is_expanding() {
+            self.routines.name_sites.extend(pos.zip(entry.relation));
+        }
         if self.excludes_partitions(name, &entry) {
             plan = plan.with_filter(vec![Expr::boolean(false)]);
         }
@@ -349,8 +352,10 @@ impl Binder<'_> {
     pub(super) fn find_system_table(&self, parts: &[String]) -> Option<&'static SystemTable> {
         match parts {
             _ if self.view_source(parts).is_some() => None,
-            [name] if self.views.expanding.is_some() => rockpool_plan::system::find_table(PG_CATALOG, name)
-                .or_else(|| rockpool_plan::system::find_table(INFORMATION_SCHEMA, name)),
+            [name] if self.views.expanding.is_some() || self.has_pinned_names() => {
+                rockpool_plan::system::find_table(PG_CATALOG, name)
+                    .or_else(|| rockpool_plan::system::find_table(INFORMATION_SCHEMA, name))
+            }
             [name] => {
                 let path = self.search_path();
                 let before = path.iter().take_while(|schema| self.catalog.relation(schema, name).is_none());

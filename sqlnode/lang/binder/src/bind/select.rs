@@ -39,11 +39,6 @@ pub(super) struct SelectListItem {
 /// An ORDER BY or DISTINCT ON key, with its position in the select list if it refers to that.
 type ListKey<T> = (T, Option<usize>);
 
-/// Returns the position of the select list's item that has a subquery and is written like this.
-pub(super) fn find_written_item(items: &[SelectListItem], ast: &ast::Expr) -> Option<usize> {
-    items.iter().position(|item| item.written.as_deref() == Some(ast))
-}
-
 impl Binder<'_> {
     pub(super) fn bind_select(
         &mut self,
@@ -335,6 +330,13 @@ impl Binder<'_> {
         Ok(SelectListItem { name, expr, source, written })
     }
 
+    /// Returns the position of the select list's item that has a subquery and is written like this.
+    pub(super) fn find_written_item(&mut self, items: &[SelectListItem], ast: &ast::Expr) -> Option<usize> {
+        let at = items.iter().position(|item| item.written.as_deref() == Some(ast))?;
+        self.note_repeated_literals(items[at].written.as_deref()?, ast);
+        Some(at)
+    }
+
     /// Binds an ORDER BY item: an output column's position or name, or an expression over the input.
     fn bind_order_by_item(&mut self, key: &ast::OrderByExpr, items: &[SelectListItem]) -> Result<ListKey<SortKey>> {
         let (expr, item) = self.bind_output_reference(&key.expr, items, "ORDER BY")?;
@@ -367,7 +369,7 @@ impl Binder<'_> {
                 return Ok((first.expr.clone(), Some(at)));
             }
         }
-        match find_written_item(items, ast) {
+        match self.find_written_item(items, ast) {
             Some(at) => Ok((items[at].expr.clone(), Some(at))),
             None => Ok((self.bind_defaulting_to_text(ast)?, None)),
         }

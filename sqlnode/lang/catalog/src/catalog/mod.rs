@@ -18,6 +18,7 @@ mod access_storage;
 mod bytes;
 mod codec;
 mod collation;
+mod constants;
 mod constraint;
 mod database;
 mod expression;
@@ -45,7 +46,7 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, quote_identifier};
+use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type};
 
 pub use access::{
     ANY_SCHEMA, AccessControl, Acl, DefaultAcl, Membership, ObjectAccess, ObjectClass, Policy, PolicyCondition,
@@ -285,25 +286,6 @@ impl Catalog {
         self.tables().find_map(|table| {
             Some((table.schema.as_str(), table.indexes.iter().find(|index| index.id == id)?.name.as_str()))
         })
-    }
-
-    /// Returns a `regclass` constant that names a relation under any search path.
-    pub fn regclass_constant(&self, id: u32) -> Option<String> {
-        let (schema, name) = self.name_by_id(id)?;
-        let name = format!("{}.{}", quote_identifier(schema), quote_identifier(name));
-        Some(format!("'{}'::regclass", name.replace('\'', "''")))
-    }
-
-    /// Returns the text of a view's query, with the current names in its `regclass` constants.
-    pub fn view_query(&self, view: &View) -> String {
-        let (mut text, mut rest) = (String::new(), view.query.as_str());
-        for (written, id) in &view.constants {
-            if let (Some((before, after)), Some(current)) = (rest.split_once(written), self.regclass_constant(*id)) {
-                text.extend([before, &current]);
-                rest = after;
-            }
-        }
-        text + rest
     }
 
     /// Returns all sequences, ordered by OID.

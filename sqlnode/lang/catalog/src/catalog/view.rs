@@ -10,14 +10,14 @@ use super::{Catalog, TriggerEvent};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct View {
-    /// The query as it was written. Read it through [`Catalog::view_query`].
+    /// The query as it was written, except for session-dependent literals. Read it through [`Catalog::view_query`].
     pub query: String,
     /// The names that the query gives its result columns, which may differ from those of the view.
     pub names: Vec<String>,
     pub sources: Vec<ViewSource>,
     /// The OID of each collation that the query names, by the name as it is written.
     pub collations: std::collections::BTreeMap<Vec<String>, u32>,
-    /// The `regclass` constants in `query`, in order, each as its exact text with the relation's OID.
+    /// The constants in `query` that name an object, in order, each as its exact text with the OID.
     pub constants: Vec<(String, u32)>,
     pub check: CheckOption,
     /// True if INSERT, UPDATE and DELETE could be passed on to one table when the view was defined.

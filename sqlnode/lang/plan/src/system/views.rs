@@ -163,7 +163,9 @@ impl Dependencies {
     fn add_view(&mut self, catalog: &Catalog, table: &Table, view: &View) {
         let rule = (PG_REWRITE_OID, rule_oid(table), 0);
         self.add(rule, relation(table.id), 'i');
-        view.constants.iter().for_each(|&(_, id)| self.add(rule, relation(id), 'n'));
+        // Types and routines are among the sources.
+        let relations = view.constants.iter().filter(|(_, id)| catalog.name_by_id(*id).is_some());
+        relations.for_each(|&(_, id)| self.add(rule, relation(id), 'n'));
         let may_group =
             view.query.to_lowercase().split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "group");
         view.type_sources().for_each(|source| self.add(rule, (PG_TYPE_OID, source.id, 0), 'n'));

@@ -28,6 +28,7 @@ mod inheritance;
 mod inverted_index;
 mod job;
 mod like;
+mod literals;
 mod names;
 mod partitions;
 mod rekey;

@@ -13,6 +13,7 @@ use rockpool_types::{Result, SqlError, SqlState, quote_identifier};
 use sqlparser::tokenizer::{Span, Token};
 
 use super::Ddl;
+use super::literals::pin_query;
 use super::table_as::add_query_columns;
 
 /// Returns the query that `CREATE RECURSIVE VIEW` stands for, around the text of the written one.
@@ -152,21 +153,16 @@ impl Ddl<'_> {
     /// Builds the stored form of a view's query, and returns it with the query's result columns.
     fn define_view(&self, create: &CreateView) -> Result<(View, Vec<TableColumn>)> {
         let span = self.source.byte_offset(create.query_span.start)..self.source.byte_offset(create.query_span.end);
-        let (mut query, constants) = self.normalize_query(self.source.text().get(span).unwrap_or_default())?;
+        let mut query = self.normalize_query(self.source.text().get(span).unwrap_or_default())?;
         if create.flags.recursive {
             query = recursive_query(create, &query)?;
         }
-        // After a rename the constants are replaced as text, which must not reach into a string or a comment.
-        let mut counts = std::collections::BTreeMap::new();
-        constants.iter().for_each(|(text, _)| *counts.entry(text.as_str()).or_insert(0) += 1);
-        if counts.into_iter().any(|(text, count)| query.matches(text).count() != count) {
-            return Err(SqlError::unsupported(
-                "a view that repeats one of its regclass constants in a string or comment",
-            ));
-        }
         let statement = parse_one(&query)?;
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, statement.source(), &[]);
-        let (columns, sources) = binder.bind_view_definition(statement.as_query()?)?;
+        binder.track_literals();
+        let (columns, mut sources) = binder.bind_view_definition(statement.as_query()?)?;
+        let (query, constants) =
+            pin_query(statement.source(), binder.take_session_literals(), &mut sources, self.runtime)?;
         let (columns, collations) = (binder.table_columns(&columns)?, std::mem::take(&mut binder.collations.named));
         // Privileges were checked for the query as it was written, so the stored text must read nothing else.
         let mut written = self.binder();
@@ -199,38 +195,17 @@ impl Ddl<'_> {
         Ok((view, columns))
     }
 
-    /// Trims a query's text, spells out `TABLE name`, and qualifies the relations that constants name. Returns the text
-    /// and those constants.
-    pub(super) fn normalize_query(&self, text: &str) -> Result<(String, Vec<(String, u32)>)> {
+    /// Trims a query's text, and spells out `TABLE name`.
+    pub(super) fn normalize_query(&self, text: &str) -> Result<String> {
         let tokens = tokenize(text)?;
         let is = |at: usize, wanted: &Token| tokens.get(at).is_some_and(|(token, _)| token == wanted);
         let word = |at: usize, words: &[&str]| tokens.get(at).is_some_and(|(token, _)| is_keyword(token, words));
-        let (mut edits, mut constants) = (Vec::new(), Vec::new());
+        let mut edits = Vec::new();
         for (at, (token, range)) in tokens.iter().enumerate() {
             let before = at.wrapping_sub(1);
             match token {
                 Token::Placeholder(name) => {
                     return Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, format!("there is no parameter {name}")));
-                }
-                Token::SingleQuotedString(name) => {
-                    let ty = if word(at + 2, &["pg_catalog"]) { at + 4 } else { at + 2 };
-                    let end = match is(at + 1, &Token::DoubleColon) {
-                        true if word(ty, &["regclass"]) && !is(ty + 1, &Token::LBracket) => tokens[ty].1.end,
-                        false
-                            if word(at.wrapping_sub(2), &["nextval", "currval", "setval"])
-                                && is(before, &Token::LParen)
-                                && (is(at + 1, &Token::RParen) || is(at + 1, &Token::Comma)) =>
-                        {
-                            range.end
-                        }
-                        _ => continue,
-                    };
-                    let parts = rockpool_types::name_parts(name).unwrap_or_default();
-                    let parts: Vec<String> = parts.into_iter().map(|(part, _)| part).collect();
-                    let Ok(Some(relation)) = self.catalog.resolve_relation(&parts, &self.path) else { continue };
-                    let Some(constant) = self.catalog.regclass_constant(relation.id()) else { continue };
-                    edits.push((range.start..end, constant.clone()));
-                    constants.push((constant, relation.id()));
                 }
                 _ if self.is_redundant_schema(&tokens, at) => {
                     edits.push((range.start..tokens[at + 2].1.start, String::new()))
@@ -242,7 +217,7 @@ impl Ddl<'_> {
             }
         }
         let end = tokens.last().map_or(0, |(_, range)| range.end);
-        Ok((replace_ranges(&text[..end], edits), constants))
+        Ok(replace_ranges(&text[..end], edits))
     }
 
     /// Returns true if the token starts `schema.table.column`, and no other schema has a table of that name. Without

@@ -24,6 +24,8 @@ pub(crate) struct Request {
     pub(crate) is_dynamic: bool,
     /// True if the visitor of the rows runs further statements.
     pub(crate) is_loop: bool,
+    /// See [`rockpool_binder::Variables::is_pinned`].
+    pub(crate) is_pinned: bool,
 }
 
 pub(crate) struct Completed {

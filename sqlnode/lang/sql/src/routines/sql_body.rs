@@ -106,6 +106,7 @@ pub(super) fn run_sql_body(
             conflict: NameConflict::UseColumn,
             is_dynamic: false,
             is_loop: false,
+            is_pinned: matches!(routine.body, RoutineBody::Standard { .. }),
         };
         let completed = executor.run(&request, &mut |columns, row| {
             if number < statements.len() || result.ty == Type::Void {

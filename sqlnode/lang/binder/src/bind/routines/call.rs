@@ -62,6 +62,7 @@ impl Binder<'_> {
         match (parts, &self.views.expanding) {
             _ if routines.is_empty() => vec![],
             ([name], _) if SPECIAL_CALLS.contains(&name.as_str()) => vec![],
+            ([name], _) if self.has_pinned_names() && function_exists(name) => vec![],
             (_, Some(view)) => view.routines_named(parts).filter_map(|id| routines.by_id(id).cloned()).collect(),
             (_, None) => routines.resolve(parts, &self.search_path()).into_iter().cloned().collect(),
         }
@@ -150,7 +151,7 @@ impl Binder<'_> {
         self.add_view_source(ViewSource::of_routine(&call.written, routine.id), None);
         self.note_call(routine.id);
         self.routines
-            .call_sites
+            .name_sites
             .extend(pos.get().filter(|_| self.views.expanding.is_none()).map(|at| (at, routine.id)));
         self.coerce_args(args, &function.arguments, &[], pos).map(|args| (function, args))
     }

@@ -38,6 +38,7 @@ impl Binder<'_> {
                 .filter(|it| it.kind == RoutineKind::Operator)
                 .cloned()
                 .collect(),
+            None if self.has_pinned_names() => vec![],
             None => {
                 routines.resolve_as(RoutineKind::Operator, name, &self.search_path()).into_iter().cloned().collect()
             }

@@ -34,8 +34,8 @@ pub struct RoutineContext {
     pub(super) variables: Option<Variables>,
     /// The fields of each row variable.
     pub(super) rows: BTreeMap<Vec<String>, ScopeTable>,
-    /// The routine that the name at each position of the text calls.
-    pub call_sites: BTreeMap<usize, u32>,
+    /// The routine that the name at each position of the text calls, or the relation that it reads.
+    pub name_sites: BTreeMap<usize, u32>,
     pub uses_operator_or_cast: bool,
     /// What the statement whose target is being bound does.
     pub(in crate::bind) event: Option<TriggerEvent>,

@@ -27,6 +27,8 @@ pub struct Variables {
     pub names: Vec<Name>,
     pub shapes: Vec<Shape>,
     pub conflict: NameConflict,
+    /// True in a stored `RETURN` or `BEGIN ATOMIC` body, where all but the built-in objects have qualified names.
+    pub is_pinned: bool,
 }
 
 impl Shape {
@@ -123,6 +125,10 @@ impl Binder<'_> {
     /// The text of a view or a policy sees no variables.
     pub(in crate::bind) fn variables(&self) -> Option<&Variables> {
         self.routines.variables.as_ref().filter(|_| self.views.expanding.is_none())
+    }
+
+    pub(in crate::bind) fn has_pinned_names(&self) -> bool {
+        self.variables().is_some_and(|it| it.is_pinned)
     }
 
     /// Returns what `name.*` stands for, if the name is that of a row variable.

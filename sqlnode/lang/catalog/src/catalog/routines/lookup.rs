@@ -123,7 +123,8 @@ impl Catalog {
             && self.name_by_id(id).is_none()
     }
 
-    /// Returns the text of a `RETURN` or `BEGIN ATOMIC` body, with the present qualified names.
+    /// Returns the text of a `RETURN` or `BEGIN ATOMIC` body, with the present qualified names. A piece is a constant that
+    /// names its object, or else the text before that name.
     pub fn standard_body_text(&self, pieces: &[(String, u32)]) -> String {
         let name = |id: u32| match self
             .routines
@@ -134,7 +135,10 @@ impl Catalog {
             Some((schema, name)) => format!("{}.{}", quote_identifier(schema), quote_identifier(name)),
             None => self.type_by_oid(id).map(|ty| ty.qualified_name()).unwrap_or_default(),
         };
-        pieces.iter().flat_map(|(text, id)| [text.clone(), name(*id)]).collect()
+        pieces
+            .iter()
+            .map(|(text, id)| self.current_constant(text, *id).unwrap_or_else(|| text.clone() + &name(*id)))
+            .collect()
     }
 
     pub fn trigger_row_type(&self, table: &Table) -> Type {

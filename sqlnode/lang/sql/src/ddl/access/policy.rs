@@ -13,6 +13,7 @@ use rockpool_types::{AclItem, Privileges, Result, SqlError, SqlState, Type};
 use sqlparser::ast::{AlterTableOperation as Op, Ident, ObjectName};
 
 use crate::ddl::drop::dependent_objects_error;
+use crate::ddl::literals::pin_query;
 use crate::ddl::{Ddl, validate_new_identifier};
 
 /// Maximum number of policies on one table.
@@ -121,17 +122,20 @@ impl Ddl<'_> {
 
     fn define_condition(&self, table: &Table, (ast, span): &WrittenCondition) -> Result<PolicyCondition> {
         let range = self.source.byte_offset(span.start)..self.source.byte_offset(span.end);
-        let (condition, constants) = self.normalize_query(self.source.text().get(range).unwrap_or_default())?;
+        let condition = self.normalize_query(self.source.text().get(range).unwrap_or_default())?;
         let query = query_head(&[table.schema.clone(), table.name.clone()]) + &condition;
         let statement = parse_one(&query)?;
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, statement.source(), &[]);
-        let (_, sources) = binder.bind_view_definition(statement.as_query()?).map_err(|mut error| {
+        binder.track_literals();
+        let (_, mut sources) = binder.bind_view_definition(statement.as_query()?).map_err(|mut error| {
             error.position = None;
             error
         })?;
         if binder.collations.named.values().any(|id| self.catalog.collations.contains_key(id)) {
             return Err(SqlError::unsupported("a user-defined collation in a policy"));
         }
+        let (query, constants) =
+            pin_query(statement.source(), binder.take_session_literals(), &mut sources, self.runtime)?;
         if sources.len() == 1
             && let Ok(bound) = self.binder().bind_stored_expr(ast, Some(table), &Type::Bool)
             && !bound.any_subexpr(&|part| matches!(part, Expr::Subquery(_) | Expr::Sequence { .. }))

@@ -14,6 +14,7 @@ use sqlparser::ast::{self, Visit, Visitor};
 
 use super::create::definition_error;
 use crate::ddl::Ddl;
+use crate::ddl::literals::{checks_bodies, pin_literals};
 use crate::routines::{check_result_columns, compile};
 
 /// Maximum length of a routine's body, which every node keeps in memory.
@@ -26,6 +27,14 @@ struct Mentions {
     objects: Vec<ast::ObjectName>,
     types: Vec<ast::ObjectName>,
     ctes: Vec<String>,
+}
+
+impl Mentions {
+    fn add_type(&mut self, ty: &ast::DataType) {
+        if let ast::DataType::Custom(name, _) = array_element(ty).unwrap_or(ty) {
+            self.types.push(name.clone());
+        }
+    }
 }
 
 impl Visitor for Mentions {
@@ -43,6 +52,11 @@ impl Visitor for Mentions {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+        if let ast::TableFactor::Table { alias: Some(alias), .. }
+        | ast::TableFactor::Function { alias: Some(alias), .. } = factor
+        {
+            alias.columns.iter().flat_map(|column| &column.data_type).for_each(|ty| self.add_type(ty));
+        }
         if let ast::TableFactor::Function { name, .. } = factor {
             self.objects.push(name.clone());
         }
@@ -52,10 +66,8 @@ impl Visitor for Mentions {
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
         match expr {
             ast::Expr::Function(function) => self.objects.push(function.name.clone()),
-            ast::Expr::Cast { data_type, .. } => {
-                if let ast::DataType::Custom(name, _) = array_element(data_type).unwrap_or(data_type) {
-                    self.types.push(name.clone());
-                }
+            ast::Expr::Cast { data_type, .. } | ast::Expr::TypedString(ast::TypedString { data_type, .. }) => {
+                self.add_type(data_type)
             }
             _ => {}
         }
@@ -63,10 +75,16 @@ impl Visitor for Mentions {
     }
 }
 
-/// Splits a bound statement's text at the names of the relations, routines and types that it uses.
-fn pin_names(statement: &Statement, tree: &ast::Statement, binder: Binder<'_>) -> Vec<(String, u32)> {
+/// Splits a bound statement's text at the names of the relations, routines and types that it uses, and at its literals.
+fn pin_names(
+    statement: &Statement,
+    tree: &ast::Statement,
+    mut binder: Binder<'_>,
+    runtime: &Runtime<'_>,
+) -> Result<Vec<(String, u32)>> {
+    let literals = pin_literals(statement.source(), binder.take_session_literals(), runtime)?;
     let (mut mentions, source, path) = (Mentions::default(), statement.source(), binder.search_path());
-    let (catalog, calls) = (binder.catalog, binder.routines.call_sites.clone());
+    let (catalog, sites) = (binder.catalog, binder.routines.name_sites.clone());
     let (_, touched) = binder.finish();
     let _ = tree.visit(&mut mentions);
     let span =
@@ -78,22 +96,32 @@ fn pin_names(statement: &Statement, tree: &ast::Statement, binder: Binder<'_>) -
     };
     let objects = mentions.objects.iter().filter_map(|name| {
         let span = span(name)?;
-        calls.get(&source.char_position(span.start)?).copied().or_else(|| relation(name)).map(|id| (span, id))
+        sites.get(&source.char_position(span.start)?).copied().or_else(|| relation(name)).map(|id| (span, id))
     });
     let types = mentions
         .types
         .iter()
         .filter_map(|name| Some((span(name)?, catalog.resolve_type(&name_parts(name).ok()?, &path)?.oid())));
-    let found: BTreeMap<_, _> = objects
+    let names = objects
         .chain(types)
-        .map(|(span, id)| (source.byte_offset(span.start), (source.byte_offset(span.end), id)))
-        .collect();
+        .map(|(span, id)| ((source.byte_offset(span.start), source.byte_offset(span.end)), (String::new(), id)));
+    // Older nodes would append a name to the constant. An index is dropped without regard to routines.
+    let is_followed = |id: &u32| {
+        let is_index = catalog.name_by_id(*id).is_some()
+            && catalog.table_by_id(*id).is_none()
+            && catalog.sequence_by_id(*id).is_none();
+        !is_index && runtime.session.cluster_version().is_none_or(|version| version >= 8)
+    };
+    let literals = literals
+        .into_iter()
+        .map(|it| ((it.range.start, it.range.end), (it.text, it.object.filter(is_followed).unwrap_or(0))));
     let (mut pieces, mut done) = (Vec::new(), 0);
-    for (start, (end, id)) in found.into_iter().chain([(source.text().len(), (0, 0))]) {
-        pieces.push((source.text().get(done..start).unwrap_or_default().to_owned(), id));
+    for ((start, end), piece) in names.chain(literals).collect::<BTreeMap<_, _>>() {
+        pieces.extend([(source.text().get(done..start).unwrap_or_default().to_owned(), 0), piece]);
         done = end;
     }
-    pieces
+    pieces.push((source.text().get(done..).unwrap_or_default().to_owned(), 0));
+    Ok(pieces)
 }
 
 fn without_trailing_comments(text: &str) -> Result<&str> {
@@ -130,7 +158,15 @@ fn check_statements(
         };
         let mut binder = Binder::new(runtime.catalog, runtime.session, runtime, statement.source(), &[]);
         let shapes = sql.names.iter().map(|name| Shape::of(&inputs[name.slot])).collect();
-        binder.set_variables(Variables { names: sql.names.clone(), shapes, conflict: NameConflict::UseColumn });
+        binder.set_variables(Variables {
+            names: sql.names.clone(),
+            shapes,
+            conflict: NameConflict::UseColumn,
+            is_pinned: false,
+        });
+        if is_standard {
+            binder.track_literals();
+        }
         columns = binder
             .bind_rows_statement(tree)?
             .0
@@ -138,7 +174,7 @@ fn check_statements(
         if is_standard && binder.routines.uses_operator_or_cast {
             return Err(SqlError::unsupported("a user-defined operator or cast in an unquoted function body"));
         }
-        pinned.push(pin_names(&statement, tree, binder));
+        pinned.push(pin_names(&statement, tree, binder, runtime)?);
     }
     let result = Shape::of(&types.result);
     check_result_columns(columns.as_deref(), &Shape { fields: types.outputs.or(result.fields), ..result })
@@ -153,13 +189,7 @@ impl Ddl<'_> {
         {
             return Err(definition_error("SQL functions can neither return type trigger nor take type record"));
         }
-        let is_unchecked = self
-            .runtime
-            .session
-            .settings
-            .get("check_function_bodies")
-            .is_some_and(|value| value == "off" || value == "false");
-        if is_unchecked && !matches!(routine.body, RoutineBody::Standard { .. }) {
+        if !checks_bodies(self.runtime) && !matches!(routine.body, RoutineBody::Standard { .. }) {
             return Ok(());
         }
         let statements = self.check_body(routine).map_err(|mut error| {

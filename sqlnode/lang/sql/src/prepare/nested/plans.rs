@@ -136,8 +136,12 @@ fn check_allowed_in_routine(statement: &Statement) -> Result<()> {
 impl Planner<'_> {
     /// Plans a request's statement, or one that was `parsed` from its text.
     pub(super) fn plan(&self, request: &Request, parsed: Option<&Statement>) -> Result<Step> {
-        let variables =
-            Variables { names: request.sql.names.clone(), shapes: request.shapes.clone(), conflict: request.conflict };
+        let variables = Variables {
+            names: request.sql.names.clone(),
+            shapes: request.shapes.clone(),
+            conflict: request.conflict,
+            is_pinned: request.is_pinned,
+        };
         let key = parsed.is_none().then(|| PlanKey {
             variables: Some(variables.clone()),
             ..PlanKey::new(&request.sql.text, &self.catalog, &self.session, &[])

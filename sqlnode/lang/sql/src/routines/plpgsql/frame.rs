@@ -95,7 +95,15 @@ impl<'a> Frame<'a> {
         let named =
             sql.names.iter().map(|name| &self.variables[name.slot]).map(|it| (it.shape.clone(), it.value.clone()));
         let (shapes, values) = named.chain(self.tables.iter().cloned()).unzip();
-        Request { sql: Arc::clone(sql), shapes, values, conflict: self.conflict, is_dynamic: false, is_loop: false }
+        Request {
+            sql: Arc::clone(sql),
+            shapes,
+            values,
+            conflict: self.conflict,
+            is_dynamic: false,
+            is_loop: false,
+            is_pinned: false,
+        }
     }
 
     pub(super) fn eval(&self, expression: &Arc<Sql>) -> Result<Typed> {
