@@ -56,6 +56,7 @@ use std::sync::Arc;
 
 use rockpool_proto::{DeviceId, Epoch, PoolId, limits};
 use rockpool_seal::Key;
+use rockpool_trust::EntryPin;
 
 pub use self::board::Board;
 use self::chain::{Chain, ChainError, quota_cost};
@@ -145,6 +146,8 @@ pub struct MessageLog {
     /// Encrypted entries that wait for the key of an epoch.
     sealed: BTreeMap<EntryId, Epoch>,
     /// Entries retracted by a vote.
+    /// The entries that votes have named, and their ids in this log.
+    voted_pins: BTreeSet<EntryPin>,
     retracted_by_vote: BTreeSet<EntryId>,
     sweeps: BTreeMap<RetentionScope, RetentionSweep>,
     clock: HybridClock,
@@ -183,6 +186,7 @@ impl MessageLog {
             old_offers: old_offers::OldOffers::load(&*view),
             references: references::References::default(),
             sealed: BTreeMap::new(),
+            voted_pins: BTreeSet::new(),
             retracted_by_vote: BTreeSet::new(),
             disk: LogStorage::new(pool, view),
             chains: BTreeMap::new(),
@@ -307,10 +311,13 @@ impl MessageLog {
         self.disk.put_record(record);
     }
 
-    /// Retracts an entry by a vote of the members.
-    pub(crate) fn retract_by_vote(&mut self, id: EntryId) {
+    /// Retracts an entry by a vote of the members. Returns its id, unless that names an entry of another branch here.
+    pub(crate) fn retract_by_vote(&mut self, pin: EntryPin) -> Option<EntryId> {
+        self.voted_pins.insert(pin);
+        let id = self.find_pinned(pin).or(self.kind(pin.into()).is_none().then_some(pin.into()))?;
         self.retracted_by_vote.insert(id);
         self.delete_body_and_edits(id);
+        Some(id)
     }
 
     /// Takes all changes since the last batch, with the batch's sequence number.
@@ -445,6 +452,11 @@ impl MessageLog {
 
     fn push(&mut self, directory: &Directory, mut entry: StoredEntry, wall_ms: u64) -> Arc<StoredEntry> {
         self.claim_references(&entry);
+        let replaced = entry.replaces.iter().map(|it| EntryPin { counter: it.counter, hash: it.hash.0, ..entry.pin() });
+        match replaced.chain([entry.pin()]).any(|pin| self.voted_pins.contains(&pin)) {
+            true => self.retracted_by_vote.insert(entry.id),
+            false => self.retracted_by_vote.remove(&entry.id),
+        };
         let is_retracted = (self.is_retracted(directory, entry.id) && !entry.kind.is_control_entry())
             || self.is_moderated(directory, entry.id, entry.kind);
         let is_unwanted = is_retracted || self.is_expired(&entry, wall_ms);

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use rockpool_proto::DeviceId;
 
 use super::MessageLog;
-use crate::Root;
+use crate::common::content::Root;
 use crate::common::record::{Record, Table, View};
 use crate::entry::{EntryId, Kind, Recipient};
 

@@ -18,10 +18,18 @@ impl MessageLog {
 
     /// Returns the highest counter that is vouched for, disregarding statements about another branch.
     pub(crate) fn vouched_counter(&self, device: DeviceId) -> u64 {
+        self.counter_vouched_by(device, |_| true)
+    }
+
+    fn counter_vouched_by(&self, device: DeviceId, counts: impl Fn(DeviceId) -> bool) -> u64 {
         let fits = |last: &LastEntry| {
             self.hash_of(EntryId { device, counter: last.counter }).is_none_or(|hash| Some(hash) == last.hash)
         };
-        self.vouches_for(device).map(|(_, last)| last).filter(fits).map(|last| last.counter).max().unwrap_or(0)
+        self.vouches_for(device)
+            .filter(|(by, last)| counts(*by) && fits(last))
+            .map(|(_, last)| last.counter)
+            .max()
+            .unwrap_or(0)
     }
 
     /// Returns whether a revoked device's owner has vouched only for other entries with this one's counter.
@@ -40,7 +48,9 @@ impl MessageLog {
             let by_owner = self.vouches_for(id.device).filter(|(by, _)| directory.same_account(*by, id.device));
             let ours =
                 by_owner.map(|(_, last)| last.counter).max().filter(|_| directory.same_account(self.me, id.device));
-            id.counter > self.vouched_counter(id.device).min(ours.unwrap_or(u64::MAX))
+            // A departed witness's statement may be on a branch that others lack, and that nobody can merge.
+            let vouched = self.counter_vouched_by(id.device, |by| directory.invalid_since_ms(by).is_none());
+            id.counter > vouched.min(ours.unwrap_or(u64::MAX))
         };
         let due = self.entries_needing_a_witness().filter(is_due);
         due.map(|id| LastEntry { device: id.device, counter: id.counter, hash: self.hash_of(id) })

@@ -132,11 +132,29 @@ impl Conversation<'_> {
     /// Encrypts a whisper for this device's next entry. Other bodies are returned unchanged.
     pub(super) fn encrypt_whisper(self, local: &LocalDevice, body: Body) -> Result<Body, Refusal> {
         let Body::Whisper(whisper) = body else { return Ok(body) };
-        let state = self.membership.authority().require()?;
-        let mut readers = self.reader_keys(state.ledger(), whisper.to);
+        let readers = self.reader_keys(self.membership.authority().require()?.ledger(), whisper.to);
         if readers.is_empty() {
             return Err(Refusal::NoReader);
         }
+        self.encrypt_for(local, whisper, readers)
+    }
+
+    /// Encrypts a whisper that was sent on an abandoned branch. A recipient who has left or was suspended since may return.
+    pub(super) fn encrypt_whisper_again(self, local: &LocalDevice, body: Body) -> Result<Body, Refusal> {
+        let Body::Whisper(whisper) = body else { return Ok(body) };
+        let ledger = self.membership.authority().require()?.ledger();
+        let mut readers = self.reader_keys(ledger, whisper.to);
+        if readers.is_empty() {
+            readers = self.keys_of_devices(ledger, whisper.to, |device| {
+                ledger.owner_of(device).is_some()
+                    && self.membership.directory().device(device).is_some_and(|it| it.revoked_at_ms.is_none())
+            });
+        }
+        self.encrypt_for(local, whisper, readers)
+    }
+
+    fn encrypt_for(self, local: &LocalDevice, whisper: Whisper, mut readers: Vec<[u8; 32]>) -> Result<Body, Refusal> {
+        let state = self.membership.authority().require()?;
         readers.extend(self.reader_keys(state.ledger(), Recipient::Person(self.account_of_reader(local.id)?)));
         readers.push(state.secrets().exchange.public());
         readers.sort_unstable();
@@ -167,13 +185,21 @@ impl Conversation<'_> {
 
     /// Returns the exchange keys of a recipient's devices, each signed by a device that the ledger admits.
     fn reader_keys(self, ledger: &Ledger, to: Recipient) -> Vec<[u8; 32]> {
+        self.keys_of_devices(ledger, to, |device| ledger.admits(device) && !self.membership.is_excluded(device))
+    }
+
+    fn keys_of_devices(self, ledger: &Ledger, to: Recipient, may_read: impl Fn(DeviceId) -> bool) -> Vec<[u8; 32]> {
         let devices = match to {
             Recipient::Device(device) => vec![device],
-            Recipient::Person(account) => {
-                ledger.member(account).iter().flat_map(|person| &person.devices).map(|key| key.device_id()).collect()
-            }
+            Recipient::Person(account) => ledger
+                .people()
+                .get(&account)
+                .iter()
+                .flat_map(|person| &person.devices)
+                .map(|key| key.device_id())
+                .collect(),
         };
-        let admitted = devices.into_iter().rev().filter(|device| !self.membership.is_excluded(*device));
+        let admitted = devices.into_iter().rev().filter(|device| may_read(*device));
         let keys = admitted.filter_map(|device| Some(self.membership.directory().device(device)?.exchange_key?.key));
         keys.take(DEVICES_PER_ACCOUNT_MAX).collect()
     }

@@ -204,7 +204,7 @@ impl Membership {
         }
         self.authority.update(|state| {
             for pin in state.ledger().retracted() {
-                log.retract_by_vote((*pin).into());
+                log.retract_by_vote(*pin);
             }
         });
     }

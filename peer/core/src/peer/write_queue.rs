@@ -195,7 +195,7 @@ impl WriteQueue {
             return Vec::new();
         }
         let (membership, local) = (&*ctx.membership, ctx.local);
-        let encrypt = |log: &MessageLog, body| Conversation { membership, log }.encrypt_whisper(local, body).ok();
+        let encrypt = |log: &MessageLog, body| Conversation { membership, log }.encrypt_whisper_again(local, body).ok();
         let (entries, renumbering) =
             ctx.log.replace_displaced(&local.keys, membership.directory(), ctx.now.wall_ms, encrypt);
         let stale = self.drafts.iter_mut().take(std::mem::take(&mut self.drafts_to_renumber));

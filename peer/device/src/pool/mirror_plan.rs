@@ -28,11 +28,18 @@ pub(super) struct MirrorPlan {
 pub(super) fn plan(limit_bytes: u64, newest_first: &[Candidate], held: &BTreeMap<Root, u64>) -> MirrorPlan {
     let all = newest_first.iter();
     let mut wanted = fitting(limit_bytes, all.clone().filter(|it| it.is_complete || it.is_available));
-    wanted.retain(|it| !it.is_complete);
+    let complete = fitting(limit_bytes, all.clone().filter(|it| it.is_complete));
+    // An offer that newer copies would push out as soon as it is complete would be fetched again and again.
+    let (mut room, mut newer, mut lasting) = (limit_bytes, complete.iter().peekable(), BTreeSet::new());
+    for offer in newest_first {
+        lasting.extend((offer.bytes <= room).then_some(offer.root));
+        room -= newer.next_if(|it| it.root == offer.root).map_or(0, |it| it.bytes);
+    }
+    wanted.retain(|it| !it.is_complete && lasting.contains(&it.root));
     // A download whose seeders are away keeps its progress while there is room.
     let waiting = all.clone().filter(|it| !it.is_complete && !it.is_available && held.contains_key(&it.root));
     let unfinished = fitting(limit_bytes, wanted.iter().copied().chain(waiting));
-    let complete = fitting(limit_bytes, all.filter(|it| it.is_complete));
+
     let kept = BTreeSet::from_iter(complete.iter().chain(&unfinished).map(|it| it.root));
     let evict = Vec::from_iter(held.keys().copied().filter(|root| !kept.contains(root)));
     let free = held.values().fold(limit_bytes.saturating_mul(2), |free, bytes| free.saturating_sub(*bytes));
@@ -83,6 +90,12 @@ mod tests {
     fn oversized_unavailable_and_repeated_offers_evict_nothing() {
         let offers = [(4, u64::MAX, true), (3, 90, false), (2, 40, true), (2, 40, true), (1, 60, false)];
         assert_eq!(steps(&offers, &[(1, 60)]), MirrorPlan { fetch: vec![root(2)], evict: vec![] });
+    }
+
+    #[test]
+    fn offer_that_would_be_evicted_at_once_is_not_fetched() {
+        let offers = [(3, 60, true), (2, 80, true), (1, 30, true)];
+        assert_eq!(steps(&offers, &[(3, 5), (2, 80)]), MirrorPlan::default());
     }
 
     #[test]

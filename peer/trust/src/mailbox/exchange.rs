@@ -227,7 +227,11 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             let mut entry = self.parse_entry(caller, item).map_err(MailboxError::<S::Error>::Invalid)?;
             let (counter, range) = (entry.header.counter, self.range(caller));
             let is_backfill = counter < range.first;
-            let is_voted_out = self.ledger.retracted().iter().any(|pin| (pin.device, pin.counter) == (caller, counter));
+            let is_voted_out = self
+                .ledger
+                .retracted()
+                .iter()
+                .any(|pin| (pin.device, pin.counter) == (caller, counter) && entry.hash()[..] == pin.hash);
             let has_no_room = is_backfill && range.bytes >= BACKFILL_BODIES_BYTES;
             if is_voted_out || has_no_room || self.store.is_retracted(caller, counter)? {
                 entry.drop_content();

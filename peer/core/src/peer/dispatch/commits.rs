@@ -65,10 +65,11 @@ impl Peer {
             self.with_transfers(|transfers, ctx| transfers.downloads.refresh_seeders(ctx));
         }
         for (change, is_news) in changes {
-            if let LedgerChange::Retracted(pin) = change {
-                self.log.retract_by_vote(pin.into());
-                self.end_offer(pin.into());
-                self.outbox.event(Event::Retracted(pin.into()));
+            if let LedgerChange::Retracted(pin) = change
+                && let Some(id) = self.log.retract_by_vote(pin)
+            {
+                self.end_offer(id);
+                self.outbox.event(Event::Retracted(id));
             }
             if let LedgerChange::Announced(pin) = change
                 && is_news
