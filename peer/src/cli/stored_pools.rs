@@ -11,7 +11,7 @@ use rockpool_proto::PoolId;
 use serde::Serialize;
 
 use super::known_pools::id_bytes;
-use super::stranded::{self, Departure};
+use super::stranded;
 use super::{Context, confirm, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request, Search};
 use crate::home::{DaemonLock, HomeFolder};
@@ -230,7 +230,7 @@ pub(super) async fn erase(context: &Context, text: &str, yes: bool) -> Result<()
         true => "You stay a member, and get back only what other devices still have.",
         false => "You are not a member, so nobody will send them again.",
     };
-    let stranded = stranded::deliver_or_warn(context, Departure::Erase(pool.id)).await;
+    let stranded = stranded::warn_before_erasing(context, pool.id, &pool.name).await;
     confirm::confirm(context, &format!("Erase the messages of {name} from this device? {consequence}"), yes)?;
     match Access::get(home).await? {
         Access::Daemon(mut local) => {

@@ -2,6 +2,7 @@
 //!
 //! A pool that cannot be read counts as having none: a damaged store must not keep anybody from leaving.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rockpool_device::operations::pools::ensure_trusted;
@@ -24,7 +25,7 @@ const STATUS_WAIT: Duration = Duration::from_secs(3);
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Departure {
     Leave(PoolId),
-    Erase(PoolId),
+    Erase,
     LogOut,
     Revoke,
     DeleteAccount,
@@ -32,20 +33,21 @@ pub(super) enum Departure {
 
 impl Departure {
     fn affects(self, pool: PoolId) -> bool {
-        !matches!(self, Departure::Leave(only) | Departure::Erase(only) if only != pool)
+        !matches!(self, Departure::Leave(only)  if only != pool)
     }
 
+    /// Erasing never goes online, so it cannot know whether the mailbox still holds anything.
     fn loses_mailbox(self) -> bool {
-        self == Departure::DeleteAccount
+        matches!(self, Departure::DeleteAccount | Departure::Erase)
     }
 
     fn consequence(self) -> &'static str {
         match self {
-            Departure::Leave(_) => "once you have left",
-            Departure::Erase(_) => "once the pool is erased",
-            Departure::LogOut => "until you log in and open the pool again",
-            Departure::Revoke => "once this device is revoked",
-            Departure::DeleteAccount => "once the account is deleted",
+            Departure::Leave(_) => "cannot be delivered once you have left",
+            Departure::Erase => "cannot be sent again once the pool is erased",
+            Departure::LogOut => "cannot be delivered until you log in and open the pool again",
+            Departure::Revoke => "cannot be delivered once this device is revoked",
+            Departure::DeleteAccount => "cannot be delivered once the account is deleted",
         }
     }
 }
@@ -76,18 +78,40 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
     for pool in home.known_pools().unwrap_or_default() {
         let count = count_after_delivery(home, &pool, open.as_deref(), departure).await.unwrap_or(0);
         total += count;
-        if count > 0 && !context.json {
-            note!(
-                "Warning: in {}, {}{} {}, and cannot be delivered {}",
-                print::sanitize_line(&pool.name),
-                delivery::undelivered_text(count),
-                if departure.loses_mailbox() { " or in the mailbox" } else { "" },
-                delivery::ALSO_COUNTED,
-                departure.consequence()
-            );
-        }
+        warn(context, &pool.name, count, departure);
     }
     Stranded(total)
+}
+
+/// Warns of what only this device may have, also of a pool that it has left.
+pub(super) async fn warn_before_erasing(context: &Context, id: PoolId, name: &str) -> Stranded {
+    let (home, pool) = (&context.home, id.to_string());
+    let count = count_in_store(home, id, true).await.unwrap_or(0);
+    warn(context, name, count, Departure::Erase);
+    let trashed = home.trash().items().unwrap_or_default();
+    let has_files = |folder: &PathBuf| {
+        folder.read_dir().is_ok_and(|mut it| it.next().is_some())
+            || trashed.iter().any(|it| Path::new(&it.from).starts_with(folder))
+    };
+    if !context.json && [home.spools_path(&pool), home.mirror_path(&pool)].iter().any(has_files) {
+        note!(
+            "Warning: the pool's piped, uploaded and mirrored files go too, also from the trash. They may be last copies"
+        );
+    }
+    Stranded(count)
+}
+
+fn warn(context: &Context, pool: &str, count: usize, departure: Departure) {
+    if count > 0 && !context.json {
+        note!(
+            "Warning: in {}, {}{} {}, and {}",
+            print::sanitize_line(pool),
+            delivery::undelivered_text(count),
+            if departure.loses_mailbox() { " or in the mailbox" } else { "" },
+            delivery::ALSO_COUNTED,
+            departure.consequence()
+        );
+    }
 }
 
 async fn count_after_delivery(
@@ -106,31 +130,31 @@ async fn count_after_delivery(
             return Ok(count);
         }
     }
-    let count = count_in_store(home, id, departure).await?;
-    // A device is in one pool at a time, and erasing never goes online.
-    let may_open = open.is_none() && !matches!(departure, Departure::Erase(_));
-    if count > 0 && may_open && Box::pin(visit_mailbox(home, pool, id)).await.is_ok() {
-        return count_in_store(home, id, departure).await;
+    if count_in_store(home, id, true).await? == 0 {
+        return Ok(0);
     }
-    Ok(count)
+    // The mailbox may have been switched off while the pool was closed.
+    let has_mailbox = Box::pin(visit_mailbox(home, pool, id, open.is_none())).await.unwrap_or(true);
+    count_in_store(home, id, departure.loses_mailbox() || !has_mailbox).await
 }
 
-async fn count_in_store(home: &HomeFolder, id: PoolId, departure: Departure) -> Result<usize, ApiError> {
+async fn count_in_store(home: &HomeFolder, id: PoolId, is_mailbox_lost: bool) -> Result<usize, ApiError> {
     let snapshot = Snapshot::take(home, Some(id)).await?;
     let pool = snapshot.load(id)?;
-    Ok(pool.into_undelivered_count(departure.loses_mailbox()))
+    Ok(pool.into_undelivered_count(is_mailbox_lost))
 }
 
-/// Opens a closed pool for one exchange with its mailbox, if it has one.
-async fn visit_mailbox(home: &HomeFolder, pool: &KnownPool, id: PoolId) -> Result<(), ApiError> {
+/// Returns whether a pool has a mailbox. If no pool is open, opens this one for one exchange with it.
+async fn visit_mailbox(home: &HomeFolder, pool: &KnownPool, id: PoolId, may_open: bool) -> Result<bool, ApiError> {
     let (cluster, ice_servers) = (cluster_of(home)?, doctor::ice_servers_from_env()?);
     ensure_trusted(&cluster, pool, false).await?;
-    if cluster.ledger(id).await?.mailbox_since().is_none() {
-        return Ok(());
+    let has_mailbox = cluster.ledger(id).await?.mailbox_since().is_some();
+    if !has_mailbox || !may_open {
+        return Ok(has_mailbox);
     }
     let pool_name = pool.name.clone();
     let options = DaemonOptions { home: home.clone(), cluster, pool: id, pool_name, weak: None, ice_servers };
     let daemon = Daemon::start(options).await?;
     delivery::wait_for_mailbox(home).await;
-    daemon.stop().await
+    daemon.stop().await.map(|()| true)
 }

@@ -82,12 +82,16 @@ impl PoolDaemon {
                     Ok(JobOutput::Plain(Outcome::Done))
                 });
             }
-            DiskAction::Files { token, job, manifest, record } => {
+            DiskAction::Files { token, job, manifest, mut record } => {
                 if job == FileJob::Complete {
                     self.deferred_reads.entry(token.root).or_default();
                 }
                 if job == FileJob::Delete {
                     self.storage.forget_source(token.root);
+                    // The files that the mirror found in its folder are its own too.
+                    if self.open.is_mirrored(&record) {
+                        record.placement.preexisting = Some(Vec::new());
+                    }
                 }
                 let files = self.storage.downloads.get(&token.root).cloned();
                 let earlier = self.downloads.earlier_downloads(&self.open, &manifest, &record);

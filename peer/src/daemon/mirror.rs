@@ -1,5 +1,6 @@
 //! Runs the pool's mirror, and moves the files of its evicted downloads to the trash.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -40,6 +41,7 @@ impl PoolDaemon {
     /// folder.
     fn remove_unused_mirror_folders(&mut self) {
         let folder = self.home.mirror_path(&self.pool.to_string());
+        let mut kept = BTreeSet::new();
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let root = root_of(&entry.path());
             if root.is_some_and(|root| !self.downloads.uses_mirror_folder(&self.open, root)) {
@@ -53,7 +55,10 @@ impl PoolDaemon {
                         tracing::warn!(%error, "cannot remove a folder of the mirror");
                     }
                 });
+            } else {
+                kept.extend(root);
             }
         }
+        self.open.set_mirror_folders(kept);
     }
 }

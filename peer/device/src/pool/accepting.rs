@@ -77,7 +77,7 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
         let text = format!("{name} ({id:.12}) is larger than the limit for automatic downloads, and was not fetched");
         return Decision::Skip(Some(text));
     }
-    let is_mirrored = |it: &DownloadRecord| open.mirror.as_ref().is_some_and(|mirror| mirror.contains(it));
+
     // The user may have deleted the files since.
     let is_sent_again = |it: &DownloadRecord| {
         it.state == RecordState::Finished
@@ -86,7 +86,7 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
             && it.offer != Some(id)
     };
     let record = manager.record(offer.root).filter(|it| it.state != RecordState::Gone);
-    if record.is_some_and(|it| !is_mirrored(it) && !is_sent_again(it)) {
+    if record.is_some_and(|it| !open.is_mirrored(it) && !is_sent_again(it)) {
         return Decision::Skip(None);
     }
     let has_source = |root, id: Option<EntryId>| {

@@ -1,6 +1,6 @@
 //! [`Downloads`], which connects the core's download manager to API callers and to an open pool.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -48,6 +48,8 @@ pub struct Downloads {
     following: BTreeMap<Root, Vec<Caller>>,
     /// The mirror's records that unfinished downloads have taken over, and copy their files from.
     mirrored: BTreeMap<Root, DownloadRecord>,
+    /// The accepted offers that were requested from the mirror. One that fails stays pending for the next start.
+    copied: BTreeSet<Root>,
     is_accepting_stuck: bool,
 }
 
@@ -99,6 +101,7 @@ impl Downloads {
             follows_versions: false,
             following,
             mirrored: BTreeMap::new(),
+            copied: BTreeSet::new(),
             is_accepting_stuck: false,
         }
     }
@@ -155,7 +158,19 @@ impl Downloads {
                 continue;
             }
             for (id, root) in pending {
+                if self.copied.contains(&root) {
+                    if self.manager.record(root).is_some_and(|it| !open.is_mirrored(it) && !it.is_unfinished()) {
+                        self.copied.remove(&root);
+                        handled.push((id, root));
+                    }
+                    continue;
+                }
                 match accepting::decide(open, &self.manager, &rule, id) {
+                    Decision::Fetch(request) if self.manager.record(root).is_some_and(|it| open.is_mirrored(it)) => {
+                        self.copied.insert(root);
+                        self.request(open, Ok(request), Caller::nobody());
+                        continue;
+                    }
                     Decision::Fetch(request) => self.request(open, Ok(request), Caller::nobody()),
                     Decision::Skip(reason) => reason.into_iter().for_each(|text| open.warn(text)),
                     Decision::Wait => continue,
@@ -206,8 +221,7 @@ impl Downloads {
         record: &DownloadRecord,
     ) -> Option<(EntryId, &'a FileOffer)> {
         // The mirror fetches a new version into a folder of its own.
-        let is_mirrored = open.mirror.as_ref().is_some_and(|mirror| mirror.contains(record));
-        (self.follows_versions && record.is_unfinished() && !is_mirrored)
+        (self.follows_versions && record.is_unfinished() && !open.is_mirrored(record))
             .then(|| offer_versions::current_version(open.peer(), root, record))?
     }
 
@@ -354,13 +368,7 @@ impl Downloads {
             Ok((offer, destination, _)) if options.only.is_empty() || offer.is_own => {
                 self.request(open, Ok(Request::GetWith { offer, destination, options }), caller)
             }
-            // The download would take over the mirror's record, and nobody would serve the other files.
-            Ok((offer, ..))
-                if self.mirror_copy(open, offer.root).is_some() && open.peer().seeders_in_reach(offer.root) == 1 =>
-            {
-                let text = "only this device's mirror has it now. Get all its files, so that the others still can";
-                caller.answer(Err(ApiError::new(ErrorCode::Unavailable, text)))
-            }
+
             Ok((offer, destination, _)) => self.request_manifest(
                 open,
                 offer.clone(),
@@ -420,8 +428,9 @@ impl Downloads {
 
     /// Returns the record of a whole copy in the mirror.
     fn mirror_copy(&self, open: &OpenPool, root: Root) -> Option<&DownloadRecord> {
-        let (mirror, record) = open.mirror.as_ref().zip(self.manager.record(root))?;
-        (mirror.contains(record) && record.seedable().is_some() && open.peer().serves(root)).then_some(record)
+        self.manager
+            .record(root)
+            .filter(|it| open.is_mirrored(it) && it.seedable().is_some() && open.peer().serves(root))
     }
 
     fn request(&mut self, open: &OpenPool, request: Result<Request, ApiError>, caller: Caller) {

@@ -29,13 +29,22 @@ pub(super) struct Mirror {
     retry_at: Time,
     /// The open offers that have had to make room since the pool was opened.
     pub(super) evicted: BTreeSet<Root>,
+    /// The offers that have a subfolder.
+    pub(super) on_disk: BTreeSet<Root>,
     /// The numbers as of the last update.
     usage: MirrorView,
 }
 
 impl Mirror {
     pub(super) fn new(folder: PathBuf, limit: Option<NonZeroU64>) -> Mirror {
-        Mirror { folder, limit, retry_at: Time::default(), evicted: BTreeSet::new(), usage: MirrorView::default() }
+        Mirror {
+            folder,
+            limit,
+            retry_at: Time::default(),
+            evicted: BTreeSet::new(),
+            on_disk: BTreeSet::new(),
+            usage: MirrorView::default(),
+        }
     }
 
     pub(super) fn view(&self) -> MirrorView {
@@ -58,16 +67,17 @@ impl Mirror {
         let (mut candidates, mut by_root) = (Vec::new(), BTreeMap::new());
         let is_own = |root| offers.iter().any(|(id, it)| peer.serves_offer(*id) && it.manifest_root == root);
         // After a restore, or when a read finds damage, a finished download has nothing to serve.
-        let is_complete =
-            |root| manager.record(root).is_some_and(|it| it.state == RecordState::Finished) && peer.serves(root);
+        let finished =
+            BTreeSet::from_iter(records.iter().filter(|(_, it)| it.state == RecordState::Finished).map(|it| it.0));
+        let is_complete = |root| finished.contains(&root) && peer.serves(root);
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
-            // The user's own download stands in for a copy, until its files are edited or moved.
-            let is_spent = |it: &DownloadRecord| {
-                it.state == RecordState::Gone
-                    || (it.seedable().is_some() && manager.is_idle(root) && !peer.serves(root))
+            // The user's own download stands in for a copy while it is served. A partial or failed one hands the record back.
+            let is_spent = |it: &DownloadRecord| match it.seedable() {
+                Some(_) => !peer.serves(root),
+                None => it.state == RecordState::Gone || self.on_disk.contains(&root),
             };
-            let is_users = record.is_some_and(|it| !self.contains(it) && !is_spent(it));
+            let is_users = record.is_some_and(|it| !(self.contains(it) || (manager.is_idle(root) && is_spent(it))));
             let is_wanted = !is_own(root) && !view::is_blocked(peer, id) && !peer.log().is_late(id);
             if !is_users && (is_wanted || is_complete(root)) && peer.log().whisper_info(id).is_none() {
                 let bytes = disk_bytes(offer.size_bytes, offer.file_count);

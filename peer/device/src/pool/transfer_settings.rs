@@ -1,8 +1,10 @@
 //! Handlers for the requests that set rate limits, and that choose which offers are downloaded unasked.
 
+use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
+use rockpool_peer_core::downloads::DownloadRecord;
 use rockpool_peer_core::{Command, EntryId, Recipient, Root, TransferCommand};
 use rockpool_proto::DeviceId;
 
@@ -107,6 +109,19 @@ impl OpenPool {
     pub fn enable_mirror(&mut self, folder: PathBuf) -> Result<(), ApiError> {
         self.mirror = Some(Mirror::new(folder, self.home.mirror_limit(self.pool)?));
         Ok(())
+    }
+
+    /// Reports which offers have a subfolder in the mirror.
+    #[doc(hidden)]
+    pub fn set_mirror_folders(&mut self, roots: BTreeSet<Root>) {
+        if let Some(mirror) = &mut self.mirror {
+            mirror.on_disk = roots;
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn is_mirrored(&self, record: &DownloadRecord) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| mirror.contains(record))
     }
 
     /// Returns the newest entry that has offered `root` to the pool, open or not.

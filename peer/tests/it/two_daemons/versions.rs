@@ -176,7 +176,10 @@ async fn mirror_returns_an_overwritten_file_and_keeps_nothing_that_is_retracted(
     wait_until(async || matches!(bob.send_request(Request::Mirror { disk_bytes: None }).await, Ok(Reply::Mirror(it)) if it.offers == 1)).await;
     ann.close().await;
     bob.wait_for_links(0).await;
-    bob.expect(&["get", &offer.id, "--only", "notes", "--to", "in", "-y"], 5, &["Get all its files"]).await;
+    bob.expect(&["get", &offer.id, "--only", "notes", "--to", "in", "-y"], 0, &[]).await;
+    wait_until(async || matches!(bob.send_request(Request::Mirror { disk_bytes: None }).await, Ok(Reply::Mirror(it)) if it.offers == 1)).await;
+    bob.close().await;
+    bob.reopen(&hub).await;
 
     write_files(ann.folder(), &[("notes", "overwritten")]);
     ann.reopen(&hub).await;

@@ -240,3 +240,14 @@ fn refusals_name_a_suspension_or_deletion_and_advise_no_login() -> Result<()> {
     assert_eq!(bob.run(&["whoami"])?.json["error"]["remedy"]["kind"], "new_device");
     Ok(())
 }
+
+#[test]
+fn mailbox_that_was_switched_off_meanwhile_does_not_count_as_delivery() -> Result<()> {
+    let fixture = Fixture::new("on", &[])?;
+    let [ann, bob, _] = &fixture.people;
+    fixture.visit(bob, &[], &[&["say", "bye"]])?;
+    ann.must(&["pool", "settings", POOL, "--mailbox", "off"])?;
+    assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], 1);
+    assert_eq!(bob.must(&["pool", "erase", POOL, "--yes"])?["undelivered"], 1);
+    Ok(())
+}
