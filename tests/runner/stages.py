@@ -18,7 +18,7 @@ MEMORY_FOLDER = "/dev/shm"
 MEMORY_FOLDER_BYTES_MIN = 6 << 30
 # Our tests' line with a reason, and the counts of Playwright and of our harnesses.
 SKIP = re.compile(r"^\s*(skipped: .*|(\d+ passed, \d+ failed, )?[1-9]\d* skipped)$", re.IGNORECASE | re.MULTILINE)
-FAILURE = re.compile(r"\s*(\d+\) \[|[Ee]rror\b|again: |seed \d+ FAILED|thread .* panicked)")
+FAILURE = re.compile(r"\s*(\d+\) \[|[Ee]rror\b|Locator: |Received: |again: |seed \d+ FAILED|thread .* panicked)")
 COUNT = re.compile(r"(?:^\s*|ok\. |^\w+: )(\d+) passed")
 
 Status = Literal["passed", "FAILED", "skipped", "not run"]

@@ -165,7 +165,14 @@ test("an owner looks after a pool, and the page says what is closed, out of reac
   await expect(button(page, "Menu")).toBeFocused();
   await press(page, "Menu");
   await press(page, "Theme: auto");
-  await press(page, "Theme: light");
+  // The toasts take more room in the middle of this click.
+  await page.evaluate(() => {
+    const grow = () => document.querySelector<HTMLElement>(".shell-toasts")!.style.setProperty("padding-top", "60px");
+    document.querySelector<HTMLElement>(".shell-toasts")!.togglePopover(true);
+    addEventListener("pointerdown", grow, { once: true });
+  });
+  await button(page, "Theme: light").click({ delay: 300 });
+  await expect(button(page, "Theme: dark")).toBeVisible();
   await shot(page, "drawer");
   await press(page, "reef");
   await isIn(page);

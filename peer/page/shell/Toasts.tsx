@@ -27,11 +27,20 @@ export function createToasts() {
 
   // The layout leaves this much room, so that toasts cover nothing.
   const { style } = document.documentElement;
-  const observer = new ResizeObserver(() =>
-    requestAnimationFrame(() => style.setProperty("--toasts-height", `${shelf.offsetHeight}px`)),
-  );
+  // A button that moved between press and release would lose the click.
+  let isPressed = false;
+  const makeRoom = (): void =>
+    void requestAnimationFrame(() => isPressed || style.setProperty("--toasts-height", `${shelf.offsetHeight}px`));
+  const followPointer = (event: Event): void => {
+    isPressed = event.type === "pointerdown";
+    makeRoom();
+  };
+  const listening = new AbortController();
+  for (const type of ["pointerdown", "pointerup", "pointercancel", "contextmenu"])
+    addEventListener(type, followPointer, { capture: true, signal: listening.signal });
+  const observer = new ResizeObserver(makeRoom);
   observer.observe(shelf);
-  onCleanup(() => (observer.disconnect(), style.removeProperty("--toasts-height")));
+  onCleanup(() => (observer.disconnect(), listening.abort(), style.removeProperty("--toasts-height")));
 
   function toast(text: string, failure = false) {
     // What was shown last lies on top, even of a modal dialog.
