@@ -30,6 +30,8 @@ const ARRIVAL_PRECISION_MS: u64 = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cutoff {
     counter: u64,
+    /// The part that rests on no vouch received without the cluster, whose author may turn out to be revoked. Only this is stored.
+    confirmed: u64,
     /// Entries dated up to this time are trusted too. `None` for a revoked device, whose thief could backdate them.
     left_ms: Option<u64>,
 }
@@ -55,7 +57,8 @@ impl LateEntries {
         let mut late = LateEntries::default();
         view.scan(Table::Kept, CUTOFF_PREFIX, &mut |key, value| {
             let Some(device) = key.strip_prefix(CUTOFF_PREFIX) else { return false };
-            let cutoff = number(value).map(|counter| Cutoff { counter, left_ms: number(&value[8..]) });
+            let cutoff =
+                number(value).map(|counter| Cutoff { counter, confirmed: counter, left_ms: number(&value[8..]) });
             late.cutoffs.extend(DeviceId::try_from(device).ok().zip(cutoff));
             true
         });
@@ -111,7 +114,7 @@ impl MessageLog {
     pub(super) fn entries_needing_a_witness(&self) -> impl Iterator<Item = EntryId> {
         self.late.cutoffs.iter().filter_map(|(&device, cutoff)| {
             let chain = self.chains.get(&device)?;
-            let counter = cutoff.counter.min(chain.last_counter());
+            let counter = cutoff.confirmed.min(chain.last_counter());
             let dated_ms = chain.summary_at(counter)?.time.ms;
             Cutoff { counter: 0, ..*cutoff }.excludes(counter, dated_ms).then_some(EntryId { device, counter })
         })
@@ -134,17 +137,30 @@ impl MessageLog {
             && counter == self.chain_length(device) + 1
             && directory.device(device).is_some_and(|author| entry.verify(&author.key).is_ok())
         {
-            self.store_cutoff(device, Some(Cutoff { counter, ..cutoff }));
+            self.store_cutoff(device, Some(Cutoff { counter, confirmed: counter, ..cutoff }));
         }
     }
 
     /// Applies the revocations, departures and vouches that are known now. Returns the entries that are no longer late.
     pub(crate) fn update_late_entries(&mut self, directory: &Directory, is_attached: bool) -> Vec<EntryId> {
+        let devices =
+            Vec::from_iter(directory.members().flat_map(|member| &member.devices).map(|it| it.key.device_id()));
+        let has_just_departed = |device: &DeviceId| {
+            let known = self.late.cutoffs.get(device).map(|it| it.left_ms);
+            *device != self.me
+                && self.cutoff_for(directory, *device, is_attached).is_some_and(|it| Some(it.left_ms) != known)
+        };
+        // After a departure the first round counts no vouches, or two thieves could keep each other trusted.
+        let mut counts_vouches = !devices.iter().any(has_just_departed);
         let (mut released, mut has_changed) = (Vec::new(), true);
         // A released entry may vouch for others.
         while std::mem::take(&mut has_changed) {
-            for device in directory.members().flat_map(|member| &member.devices).map(|it| it.key.device_id()) {
+            for &device in &devices {
                 let cutoff = self.cutoff_for(directory, device, is_attached).filter(|_| device != self.me);
+                let cutoff = cutoff.map(|it| match counts_vouches {
+                    true => Cutoff { counter: it.counter.max(self.vouched_counter(device)), ..it },
+                    false => Cutoff { counter: it.confirmed, ..it },
+                });
                 if cutoff == self.late.cutoffs.get(&device).copied() {
                     continue;
                 }
@@ -157,9 +173,13 @@ impl MessageLog {
                     has_changed = true;
                 }
             }
+            has_changed |= !std::mem::replace(&mut counts_vouches, true);
         }
         self.late.is_detached = !is_attached;
         if is_attached {
+            for (device, cutoff) in self.late.cutoffs.clone().into_iter().filter(|(_, it)| it.confirmed < it.counter) {
+                self.store_cutoff(device, Some(Cutoff { confirmed: cutoff.counter, ..cutoff }));
+            }
             self.confirm_deletions();
             std::mem::take(&mut self.late.arrivals_ms)
                 .into_keys()
@@ -175,17 +195,14 @@ impl MessageLog {
             return known.filter(|cutoff| cutoff.left_ms.is_none() && !is_attached);
         };
         let left_ms = directory.device(device)?.revoked_at_ms.is_none().then_some(since_ms);
-        let held = match known {
-            Some(known) if known.left_ms == left_ms => known.counter,
-            _ => {
-                let mut arrivals = self.late.arrivals_ms.range(EntryRange::whole(device).ids());
-                let in_time = arrivals
-                    .find(|(_, at_ms)| **at_ms > since_ms)
-                    .map_or(u64::MAX, |(id, _)| id.counter.saturating_sub(1));
-                self.last_trusted_counter(device).min(in_time)
-            }
-        };
-        Some(Cutoff { counter: held.max(self.vouched_counter(device)), left_ms })
+        if known.is_some_and(|known| known.left_ms == left_ms) {
+            return known;
+        }
+        let mut arrivals = self.late.arrivals_ms.range(EntryRange::whole(device).ids());
+        let in_time =
+            arrivals.find(|(_, at_ms)| **at_ms > since_ms).map_or(u64::MAX, |(id, _)| id.counter.saturating_sub(1));
+        let counter = self.last_trusted_counter(device).min(in_time);
+        Some(Cutoff { counter, confirmed: counter, left_ms })
     }
 
     fn last_trusted_counter(&self, device: DeviceId) -> u64 {
@@ -196,7 +213,7 @@ impl MessageLog {
     fn store_cutoff(&mut self, device: DeviceId, cutoff: Option<Cutoff>) {
         self.late.cutoffs.remove(&device);
         self.late.cutoffs.extend(cutoff.map(|cutoff| (device, cutoff)));
-        let value = cutoff.map(|it| [it.counter].into_iter().chain(it.left_ms).flat_map(u64::to_be_bytes).collect());
+        let value = cutoff.map(|it| [it.confirmed].into_iter().chain(it.left_ms).flat_map(u64::to_be_bytes).collect());
         self.put_record(Record { table: Table::Kept, key: [CUTOFF_PREFIX, device.as_bytes()].concat(), value });
     }
 
