@@ -50,12 +50,14 @@ pub(super) struct OwnChainCheck {
     differing: Option<StoredEntry>,
     /// Whether the neighbour had more than we did. We may since have fetched another branch from somebody else.
     was_ahead: bool,
+    /// Whether the neighbour had less when the link came up. It may since have fetched another branch likewise.
+    was_behind: bool,
 }
 
 impl OwnChainCheck {
     pub(super) fn new(now: Time) -> OwnChainCheck {
         let state = State::AwaitingHeads { until: now.after(REPLY_TIMEOUT) };
-        OwnChainCheck { state, claimed: 0, agreed: 0, differing: None, was_ahead: false }
+        OwnChainCheck { state, claimed: 0, agreed: 0, differing: None, was_ahead: false, was_behind: false }
     }
 
     pub(super) fn is_done(&self) -> bool {
@@ -93,7 +95,11 @@ impl OwnChainCheck {
         self.claimed = if claimed > 0 { claimed } else { self.claimed };
         let is_ahead = self.claimed > own_length(log);
         self.was_ahead |= is_ahead;
+        self.was_behind |= matches!(self.state, State::AwaitingHeads { .. }) && claimed < own_length(log);
         match self.state {
+            State::Done if !is_ahead && claimed > self.agreed && std::mem::take(&mut self.was_behind) => {
+                self.request(now, claimed)
+            }
             State::Done if !is_ahead && claimed > 0 && std::mem::take(&mut self.was_ahead) => {
                 self.request(now, claimed)
             }

@@ -16,6 +16,8 @@
 //! them count as known to be missing.
 //!
 //! A neighbour is sent our own entries only after its copy of our chain has been compared with ours (`own_chain`).
+//! Where authors are not linked to everybody, neighbours also compare their last shared entry of each present author, since
+//! two branches of equal length look alike in a `Have`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -57,14 +59,27 @@ struct NeighbourState {
     deferred_requests: BTreeMap<DeviceId, (u64, u64)>,
     /// Whether an entry of ours was not pushed because of that comparison.
     missed_push: bool,
+    /// When comparing other devices' chains begins. Short-lived links are spared it.
+    compares_from: Time,
+    /// Per author, the last entry that was compared or has crossed this link.
+    agreed: BTreeMap<DeviceId, u64>,
+    /// The authors whose last shared entry is yet to be requested.
+    to_compare: BTreeSet<DeviceId>,
 }
 
 #[derive(Debug)]
 struct PendingRequest {
     from: DeviceId,
     until: Time,
-    /// For a request for missing bodies, the first counter requested.
-    bodies_from: Option<u64>,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Purpose {
+    Entries,
+    /// Missing bodies, from this counter on.
+    Bodies(u64),
+    Comparison,
 }
 
 #[derive(Debug, Default)]
@@ -187,6 +202,9 @@ impl LogSync {
             held_request: None,
             deferred_requests: BTreeMap::new(),
             missed_push: false,
+            compares_from: now.after(SEND_HEADS_EVERY / 2),
+            agreed: BTreeMap::new(),
+            to_compare: BTreeSet::new(),
         };
         self.neighbours.insert(device, neighbour);
         self.send_chain_heads(device, log);
@@ -297,6 +315,7 @@ impl LogSync {
             if let Some(neighbour) = self.neighbours.get_mut(&from) {
                 let has = neighbour.has.entry(author).or_default();
                 *has = (*has).max(entry.id.counter);
+                neighbour.agreed.insert(author, entry.id.counter);
             }
             if author != from {
                 self.announce.insert(author);
@@ -307,20 +326,20 @@ impl LogSync {
             && self.asked.get(&author).is_some_and(|asked| asked.from == from)
             && let Some(asked) = self.asked.remove(&author)
         {
-            match asked.bodies_from {
-                None if self.rate_limited.contains_key(&author) => {}
-                None if !entered.iter().any(|entry| entry.id.device == author) => {
+            match asked.purpose {
+                Purpose::Entries if self.rate_limited.contains_key(&author) => {}
+                Purpose::Entries if !entered.iter().any(|entry| entry.id.device == author) => {
                     self.forget_claimed_head(from, author, log)
                 }
                 // The reply may have been cut off at the frame size limit, so allow the remaining bodies to be
                 // requested again.
-                Some(first) if last > 0 => {
+                Purpose::Bodies(first) if last > 0 => {
                     let neighbour = self.neighbours.get_mut(&from);
                     if let Some(up_to) = neighbour.and_then(|neighbour| neighbour.asked_bodies.get_mut(&author)) {
                         *up_to = last.clamp(first, first.max(*up_to));
                     }
                 }
-                None | Some(_) => {}
+                _ => {}
             }
         }
         self.request_missing(now, log);
@@ -376,6 +395,7 @@ impl LogSync {
                     // The device now has this entry, so it needs no announcement of it.
                     let has = neighbour.has.entry(id.device).or_default();
                     *has = (*has).max(id.counter);
+                    neighbour.agreed.insert(id.device, id.counter);
                 }
             }
             let withholds = self.without_format_1.contains(device);
@@ -428,13 +448,40 @@ impl LogSync {
             let Some((device, has)) = after.chain(self.neighbours.iter()).find_map(able) else { continue };
             free_slots.entry(device).and_modify(|free_slots| *free_slots -= 1);
             self.asked_last.insert(author, device);
-            self.asked
-                .insert(author, PendingRequest { from: device, until: now.after(REPLY_TIMEOUT), bodies_from: None });
+            self.asked.insert(
+                author,
+                PendingRequest { from: device, until: now.after(REPLY_TIMEOUT), purpose: Purpose::Entries },
+            );
             let last_counter = has.min(length.saturating_add(ENTRIES_PER_REQUEST));
             let frame = Frame::EntriesRequest { device: author, first_counter: length + 1, last_counter };
             self.frames.push_back((device, frame));
         }
         self.request_missing_bodies(now, log, &mut free_slots);
+        self.request_comparisons(now, log, &free_slots);
+    }
+
+    /// Plans to compare these authors' chains with a neighbour's copies.
+    pub(crate) fn compare_chains(&mut self, now: Time, with: DeviceId, authors: impl Iterator<Item = DeviceId>) {
+        if let Some(neighbour) = self.neighbours.get_mut(&with).filter(|it| it.compares_from <= now) {
+            neighbour.to_compare.extend(authors);
+        }
+    }
+
+    /// Requests one entry that we have from each idle link. Inserting the reply reveals a fork.
+    fn request_comparisons(&mut self, now: Time, log: &MessageLog, free_slots: &BTreeMap<DeviceId, usize>) {
+        for (&from, neighbour) in self.neighbours.iter_mut().filter(|it| free_slots[it.0] == REQUESTS_PER_LINK_MAX) {
+            let due =
+                neighbour.to_compare.extract_if(.., |author| !self.asked.contains_key(author)).find_map(|author| {
+                    let counter = log.chain_length(author).min(*neighbour.has.get(&author)?);
+                    (counter > 0 && neighbour.agreed.insert(author, counter) != Some(counter))
+                        .then_some((author, counter))
+                });
+            let Some((device, counter)) = due else { continue };
+            self.asked
+                .insert(device, PendingRequest { from, until: now.after(REPLY_TIMEOUT), purpose: Purpose::Comparison });
+            self.frames
+                .push_back((from, Frame::EntriesRequest { device, first_counter: counter, last_counter: counter }));
+        }
     }
 
     /// Requests missing bodies once their chain is complete, since the chain itself retracts most of them. Each
@@ -460,7 +507,11 @@ impl LogSync {
             free_slots.entry(device).and_modify(|free_slots| *free_slots -= 1);
             self.asked.insert(
                 author,
-                PendingRequest { from: device, until: now.after(REPLY_TIMEOUT), bodies_from: Some(first_counter) },
+                PendingRequest {
+                    from: device,
+                    until: now.after(REPLY_TIMEOUT),
+                    purpose: Purpose::Bodies(first_counter),
+                },
             );
             self.frames.push_back((device, Frame::EntriesRequest { device: author, first_counter, last_counter }));
         }
@@ -468,10 +519,10 @@ impl LogSync {
 
     pub(crate) fn handle_timeout(&mut self, now: Time, log: &MessageLog) {
         let late = self.asked.iter().filter(|(_, asked)| asked.until <= now);
-        let late: Vec<_> = late.map(|(author, asked)| (*author, asked.from, asked.bodies_from)).collect();
-        for (author, from, bodies_from) in late {
+        let late: Vec<_> = late.map(|(author, asked)| (*author, asked.from, asked.purpose)).collect();
+        for (author, from, purpose) in late {
             self.asked.remove(&author);
-            if bodies_from.is_none() {
+            if purpose == Purpose::Entries {
                 self.forget_claimed_head(from, author, log);
             }
         }

@@ -106,6 +106,10 @@ impl Connections {
         self.with_topology(ctx, |topology, ctx| topology.set_download_targets(ctx, seeders));
     }
 
+    pub(super) fn set_forked_authors(&mut self, ctx: &mut ConnectionContext<'_>, authors: BTreeSet<DeviceId>) {
+        self.with_topology(ctx, |topology, ctx| topology.set_forked_authors(ctx, authors));
+    }
+
     pub(super) fn trim_spare_links(&mut self, ctx: &mut ConnectionContext<'_>) {
         self.with_topology(ctx, Topology::trim_spare_links);
     }

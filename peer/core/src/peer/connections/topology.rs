@@ -5,7 +5,7 @@
 //!   cid downloads from ann            a direct link for the duration of the download
 //! ```
 //!
-//! Downloads request links beyond the overlay's. A link that is no longer needed is closed by the side that offered it,
+//! Downloads and forks request links beyond the overlay's. A link that is no longer needed is closed by the side that offered it,
 //! after a delay that lets its replacements come up first. But a device never has more than eight links besides those
 //! of downloads: at the limit, the oldest spare link is closed at once.
 
@@ -27,6 +27,8 @@ use crate::roster::Roster;
 const TREE_FREEZE_DURATION: Duration = Duration::from_secs(4);
 /// How long an unneeded link stays open.
 const SPARE_LINK_TTL: Duration = Duration::from_secs(30);
+/// The most links to the authors of forks.
+const FORK_LINKS_MAX: usize = 2;
 
 /// The state that topology management borrows.
 pub(super) struct TopologyContext<'a> {
@@ -64,6 +66,8 @@ pub(crate) struct Topology {
     served: BTreeMap<DeviceId, Time>,
     /// The seeders that our downloads want direct links to.
     download_targets: BTreeSet<DeviceId>,
+    /// The devices that need a direct link to see our branch of their chain.
+    forked_authors: BTreeSet<DeviceId>,
     /// When to close unneeded links.
     spare_until: Option<Time>,
 }
@@ -114,6 +118,14 @@ impl Topology {
         }
     }
 
+    pub(super) fn set_forked_authors(&mut self, ctx: TopologyContext<'_>, authors: BTreeSet<DeviceId>) {
+        let authors = authors.into_iter().take(FORK_LINKS_MAX).collect();
+        if authors != self.forked_authors {
+            self.forked_authors = authors;
+            self.request_links(ctx);
+        }
+    }
+
     pub(super) fn set_lan_links(&mut self, ctx: TopologyContext<'_>, devices: BTreeSet<DeviceId>) {
         self.lan_links = devices;
         self.request_links(ctx);
@@ -121,10 +133,11 @@ impl Topology {
 
     /// Closes the spare links beyond the limit, and starts the timer for the others.
     pub(super) fn trim_spare_links(&mut self, ctx: TopologyContext<'_>) {
-        let Topology { neighbours, spares, served, download_targets, .. } = self;
+        let Topology { neighbours, spares, served, download_targets, forked_authors, .. } = self;
         served.retain(|_, until| *until > ctx.now.time);
         let mut spare = ctx.negotiation.open_devices();
         spare.retain(|it| !neighbours.contains(it) && !download_targets.contains(it) && !served.contains_key(it));
+        spare.retain(|it| !forked_authors.contains(it));
         for device in spares.trim(neighbours.len(), spare) {
             ctx.negotiation.drop_device(device);
         }
@@ -154,8 +167,9 @@ impl Topology {
             role: if membership.me() > device { Role::Offers } else { Role::Answers },
         }));
         self.neighbours = wanted.iter().map(|link| link.device).collect();
-        for node in self.download_targets.difference(&self.neighbours).filter_map(|device| roster.node(*device)) {
-            // The seeder does not know that we want a link, so we make the offer.
+        let direct = &self.download_targets | &self.forked_authors;
+        for node in direct.difference(&self.neighbours).filter_map(|device| roster.node(*device)) {
+            // The other side does not know that we want a link, so we make the offer.
             wanted.push(WantedLink { device: node.device, presence_epoch: node.presence_epoch, role: Role::Offers });
         }
         wanted.retain(|link| !membership.is_excluded(link.device) && !membership.has_left());

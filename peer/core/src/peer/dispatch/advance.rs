@@ -110,6 +110,8 @@ impl Peer {
         if let Some(seeders) = self.transfers.search_seeders(ctx) {
             self.with_connections(|connections, ctx| connections.set_download_targets(ctx, seeders));
         }
+        let forked = self.replication.forked_authors().filter(|it| self.membership.is_in_roster(*it)).collect();
+        self.with_connections(|connections, ctx| connections.set_forked_authors(ctx, forked));
         self.with_connections(Connections::trim_spare_links);
     }
 

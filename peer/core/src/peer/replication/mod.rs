@@ -117,6 +117,11 @@ impl Replication {
         &self.sync
     }
 
+    /// Returns the devices whose forks are unresolved. Each merges the branches of the devices that link to it.
+    pub(super) fn forked_authors(&self) -> impl Iterator<Item = DeviceId> {
+        self.forks_since.keys().copied()
+    }
+
     pub(super) fn missing_of(&self, log: &MessageLog, device: DeviceId) -> u64 {
         self.sync.missing_entry_count(device, log)
     }
@@ -193,6 +198,11 @@ impl Replication {
     ) {
         self.with_missed(ctx, |missed, ctx| missed.handle_heads(ctx, from));
         self.unknown_authors.record(ctx.directory, ctx.sender.links, from, &heads);
+        if ctx.overlay.is_multi_hop() {
+            let others =
+                heads.iter().map(|(author, _)| *author).filter(|it| ![from, ctx.log.local_device_id()].contains(it));
+            self.sync.compare_chains(ctx.now, from, others.filter(|it| ctx.sender.membership.is_in_roster(*it)));
+        }
         self.sync.handle_chain_heads(ctx.now, from, heads, ctx.log, ctx.directory);
         self.clear_flags_via_neighbours(ctx);
     }
