@@ -122,14 +122,14 @@ impl Model {
     fn may_evict(&self, device: Device, content: Content, in_use: &BTreeSet<Content>) -> bool {
         let holder = &self.devices[device];
         let was_whole = |tree: &Tree| tree.values().all(|it| holder.files.values().any(|held| held == it));
+        // The user may have changed the accepted copy of the later version since.
+        let has_had = |it| in_use.contains(it) || holder.received.contains(it);
         in_use.contains(&content)
             || holder.may_trash_mirror
             || self.offers_with(content).any(|(number, post, files)| {
                 post.is_ended
                     || !was_whole(&files.tree)
-                    || self
-                        .later_versions(number)
-                        .any(|(_, post, new)| post.is_ended || new.tree.values().all(|it| in_use.contains(it)))
+                    || self.later_versions(number).any(|(_, post, new)| post.is_ended || new.tree.values().all(has_had))
             })
     }
 

@@ -203,7 +203,8 @@ impl<E: Clone + Display> DownloadManager<E> {
 
     /// Finds the download whose root starts with `prefix` among those in progress. For a discard, falls back to all
     /// unfinished downloads.
-    fn find_to_cancel(&self, prefix: &str, discard: bool) -> Result<Root, RequestError<E>> {
+    #[doc(hidden)]
+    pub fn find_to_cancel(&self, prefix: &str, discard: bool) -> Result<Root, RequestError<E>> {
         let prefix = prefix.to_ascii_lowercase();
         let matching = |counts: fn(&Download<E>) -> bool| -> Vec<Root> {
             let roots = self.downloads.iter().filter(|(_, download)| counts(download)).map(|(root, _)| *root);

@@ -168,7 +168,10 @@ impl MessageLog {
         let is_same_kind = match (self.offer(offer), self.offer(next)) {
             _ if is_whispered(offer) || is_whispered(next) => is_whispered(offer) && is_whispered(next),
             (Some(old), Some(new)) => old.name == new.name,
-            _ => false,
+            // The body of an offer, or its key, may come later or never.
+            _ => [offer, next].into_iter().all(|id| {
+                self.kind(id) == Some(Kind::FileOffer) && (self.has_body(id) || self.missing_bodies.contains(&id))
+            }),
         };
         is_same_kind.then_some(next)
     }

@@ -218,6 +218,12 @@ impl Peer {
         self.transfers.serves(root)
     }
 
+    /// Returns whether this device serves this content from a finished download.
+    #[doc(hidden)]
+    pub fn serves_download(&self, root: Root) -> bool {
+        self.transfers.seeding.serves_download(root)
+    }
+
     /// Returns whether this device made an offer and knows where its files are, which it may not after a restore.
     #[doc(hidden)]
     pub fn serves_offer(&self, id: EntryId) -> bool {

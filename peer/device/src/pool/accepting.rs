@@ -1,7 +1,8 @@
 //! Decides which offers of accepted devices to download, and when.
 //!
 //! A rule records each offer that it has handled with its content, since offers become ready in any order, and a sender's
-//! restore gives their counters to other entries.
+//! restore gives their counters to other entries. An offer is handled only once its files have arrived or the user has given
+//! them up, since an unfinished download may be lost in a crash or give way to another version.
 
 use std::collections::BTreeSet;
 
@@ -63,6 +64,20 @@ pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule,
     }
 }
 
+/// Makes a new rule pass over the offers that are older than it.
+pub(super) fn skip_known_offers(peer: &Peer, device: DeviceId, mut rule: AcceptRule) -> AcceptRule {
+    let ids = peer.log().before(None).filter(|id| id.device == device);
+    let known = Vec::from_iter(ids.filter_map(|id| Some((id, peer.log().offer(id)?.manifest_root))));
+    mark_handled(peer, device, &mut rule, &known);
+    rule
+}
+
+/// Returns whether the user has a finished download of this content.
+pub(super) fn has_arrived(open: &OpenPool, manager: &DownloadManager<ApiError>, root: Root) -> bool {
+    manager.is_idle(root)
+        && manager.record(root).is_some_and(|it| it.state == RecordState::Finished && !open.is_mirrored(it))
+}
+
 fn content_key(root: Root) -> String {
     format!("{:.16}", root.to_string())
 }
@@ -86,8 +101,8 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
             && it.offer != Some(id)
     };
     let record = manager.record(offer.root).filter(|it| it.state != RecordState::Gone);
-    if record.is_some_and(|it| !open.is_mirrored(it) && !is_sent_again(it)) {
-        return Decision::Skip(None);
+    if let Some(users) = record.filter(|it| !open.is_mirrored(it) && !is_sent_again(it)) {
+        return if users.is_unfinished() { Decision::Wait } else { Decision::Skip(None) };
     }
     let has_source = |root, id: Option<EntryId>| {
         id.is_some_and(|id| peer.present().contains(&id.device)) || peer.seeders_in_reach(root) > 0

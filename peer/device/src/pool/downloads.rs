@@ -48,8 +48,10 @@ pub struct Downloads {
     following: BTreeMap<Root, Vec<Caller>>,
     /// The mirror's records that unfinished downloads have taken over, and copy their files from.
     mirrored: BTreeMap<Root, DownloadRecord>,
-    /// The accepted offers that were requested from the mirror. One that fails stays pending for the next start.
-    copied: BTreeSet<Root>,
+    /// The accepted offers that were requested and have not arrived. One that fails stays pending for the next start.
+    requested: BTreeSet<(EntryId, Root)>,
+    /// The downloads that the user has just cancelled or deleted, which settles their accepted offers.
+    dismissed: BTreeSet<Root>,
     is_accepting_stuck: bool,
 }
 
@@ -101,7 +103,8 @@ impl Downloads {
             follows_versions: false,
             following,
             mirrored: BTreeMap::new(),
-            copied: BTreeSet::new(),
+            requested: BTreeSet::new(),
+            dismissed: BTreeSet::new(),
             is_accepting_stuck: false,
         }
     }
@@ -152,26 +155,23 @@ impl Downloads {
 
     fn start_accepted(&mut self, open: &mut OpenPool, folder_exists: impl Fn(&Path) -> bool) {
         let was_stuck = std::mem::take(&mut self.is_accepting_stuck);
+        let dismissed = std::mem::take(&mut self.dismissed);
+        self.requested.retain(|(id, _)| !open.peer().log().is_withdrawn(open.peer().directory(), *id));
         for (device, mut rule) in open.accept_rules() {
-            let (pending, mut handled) = (accepting::pending_offers(open.peer(), device, &rule), Vec::new());
-            if pending.is_empty() || !folder_exists(&rule.to) {
-                continue;
-            }
+            let mut pending = accepting::pending_offers(open.peer(), device, &rule);
+            let is_settled = |&mut (id, root): &mut (EntryId, Root)| {
+                dismissed.contains(&root)
+                    || (self.requested.contains(&(id, root)) && accepting::has_arrived(open, &self.manager, root))
+            };
+            let mut handled = Vec::from_iter(pending.extract_if(.., is_settled));
+            pending.retain(|it| !self.requested.contains(it) && folder_exists(&rule.to));
             for (id, root) in pending {
-                if self.copied.contains(&root) {
-                    if self.manager.record(root).is_some_and(|it| !open.is_mirrored(it) && !it.is_unfinished()) {
-                        self.copied.remove(&root);
-                        handled.push((id, root));
-                    }
-                    continue;
-                }
                 match accepting::decide(open, &self.manager, &rule, id) {
-                    Decision::Fetch(request) if self.manager.record(root).is_some_and(|it| open.is_mirrored(it)) => {
-                        self.copied.insert(root);
+                    Decision::Fetch(request) => {
+                        self.requested.insert((id, root));
                         self.request(open, Ok(request), Caller::nobody());
                         continue;
                     }
-                    Decision::Fetch(request) => self.request(open, Ok(request), Caller::nobody()),
                     Decision::Skip(reason) => reason.into_iter().for_each(|text| open.warn(text)),
                     Decision::Wait => continue,
                     Decision::Busy => break,
@@ -400,12 +400,18 @@ impl Downloads {
 
     /// Handles a `cancel` request.
     pub fn cancel(&mut self, open: &OpenPool, prefix: String, discard: bool, caller: Caller) {
+        self.dismiss(open, self.manager.find_to_cancel(&prefix, discard).ok());
         self.request(open, Ok(Request::Cancel { prefix, discard }), caller);
     }
 
     /// Handles a `delete_download` request.
     pub fn delete(&mut self, open: &OpenPool, offer: &str, caller: Caller) {
+        self.dismiss(open, transfers::parse_root(offer).ok());
         self.request(open, transfers::parse_root(offer).map(Request::Delete), caller);
+    }
+
+    fn dismiss(&mut self, open: &OpenPool, root: Option<Root>) {
+        self.dismissed.extend(root.filter(|root| self.manager.record(*root).is_some_and(|it| !open.is_mirrored(it))));
     }
 
     /// Answers a `downloads` request.
@@ -430,7 +436,7 @@ impl Downloads {
     fn mirror_copy(&self, open: &OpenPool, root: Root) -> Option<&DownloadRecord> {
         self.manager
             .record(root)
-            .filter(|it| open.is_mirrored(it) && it.seedable().is_some() && open.peer().serves(root))
+            .filter(|it| open.is_mirrored(it) && it.seedable().is_some() && open.peer().serves_download(root))
     }
 
     fn request(&mut self, open: &OpenPool, request: Result<Request, ApiError>, caller: Caller) {
@@ -537,12 +543,14 @@ impl Downloads {
     /// Passes the state machine's outputs to the pool and to callers, up to the next one that needs the disk.
     pub fn poll_disk(&mut self, open: &mut OpenPool) -> Option<DiskAction> {
         while let Some(output) = self.next_output(open) {
-            // A download that has ended or was deleted makes room for the mirror's next one.
+            // A download that has ended or was deleted settles an accepted offer, and makes room for the next.
             let has_room = matches!(
                 output,
                 ManagerOutput::Ended(_) | ManagerOutput::Answer(_, Ok(Answer::Deleted { .. } | Answer::Done))
             );
-            open.has_new_offers |= has_room && open.mirror.as_ref().is_some_and(|mirror| mirror.limit.is_some());
+            open.has_new_offers |= has_room
+                && (!open.transfer_settings.accept.is_empty()
+                    || open.mirror.as_ref().is_some_and(|mirror| mirror.limit.is_some()));
             match output {
                 ManagerOutput::Disk(action) => return Some(action),
                 ManagerOutput::Command(Some(token), command) => _ = self.commands.insert(open.ask(command), token),

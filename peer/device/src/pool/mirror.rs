@@ -69,7 +69,7 @@ impl Mirror {
         // After a restore, or when a read finds damage, a finished download has nothing to serve.
         let finished =
             BTreeSet::from_iter(records.iter().filter(|(_, it)| it.state == RecordState::Finished).map(|it| it.0));
-        let is_complete = |root| finished.contains(&root) && peer.serves(root);
+        let is_complete = |root| finished.contains(&root) && peer.serves_download(root);
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
             // The user's own download stands in for a copy while it is served. A partial or failed one hands the record back.
@@ -97,7 +97,8 @@ impl Mirror {
         // An earlier version stays until its successor is here.
         for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
             let is_awaited = offer_versions::current_version(peer, root, record)
-                .is_some_and(|(_, new)| !peer.serves(new.manifest_root));
+                .is_some_and(|(_, new)| !peer.serves(new.manifest_root))
+                || offer_versions::has_unread_version(peer, root, record);
             let is_merging = record.offer.is_some_and(|id| peer.log().ids_of_offer(id, root).is_empty());
             // Without the cluster, a withdrawal may come from a device that is revoked already.
             if is_awaited || is_merging || !peer.is_attached() {

@@ -51,6 +51,14 @@ pub(super) fn current_version<'a>(
     })
 }
 
+/// Returns whether a download's offer was replaced by one that cannot be read yet.
+pub(super) fn has_unread_version(peer: &Peer, root: Root, record: &DownloadRecord) -> bool {
+    let readable = offers_of(peer, root, record).into_iter().filter(|old| peer.log().offer(*old).is_some());
+    readable
+        .filter_map(|old| later_versions(peer, old).last())
+        .any(|id| is_open(peer, id) && peer.log().offer(id).is_none())
+}
+
 /// Adds the newest version's id to the error for an offer that was not found because it has been replaced.
 pub(super) fn explain_replacement(peer: &Peer, prefix: &str, error: ApiError) -> ApiError {
     let prefix = prefix.to_ascii_lowercase();

@@ -71,14 +71,18 @@ impl OpenPool {
         let rule = |device: DeviceId| match existing.iter().find(|(it, _)| *it == device) {
             // The offers that still wait go to the new folder.
             Some((_, rule)) => AcceptRule { to: to.to_owned(), max_bytes, ..rule.clone() },
-            None => AcceptRule {
-                pool_id: self.pool.to_string(),
-                device_id: device.to_string(),
-                to: to.to_owned(),
-                max_bytes,
-                handled_counter: self.peer().log().have_of(device),
-                handled: Default::default(),
-            },
+            None => super::accepting::skip_known_offers(
+                self.peer(),
+                device,
+                AcceptRule {
+                    pool_id: self.pool.to_string(),
+                    device_id: device.to_string(),
+                    to: to.to_owned(),
+                    max_bytes,
+                    handled_counter: 0,
+                    handled: Default::default(),
+                },
+            ),
         };
         let rules: Vec<AcceptRule> = self.find_devices(from)?.into_iter().map(rule).collect();
         self.change_transfer_settings(|it| rules.into_iter().for_each(|rule| put_rule(it, rule)))?;

@@ -50,6 +50,10 @@ impl Seeding {
         self.seeder.manifest(root).is_some()
     }
 
+    pub(crate) fn serves_download(&self, root: Root) -> bool {
+        self.downloaded.contains(&root)
+    }
+
     pub(super) fn public_manifest(&self, root: Root) -> Option<&Arc<Manifest>> {
         self.seeder.manifest(root).filter(|_| self.seeds_publicly(root))
     }
