@@ -227,13 +227,14 @@ impl Catalog {
             catalog.names.insert(key(&table.name), relation(table.clone()));
             catalog.tables.insert(table.id, table.clone());
         }
-        for sequence in sequences {
-            let sequence = Arc::new(sequence);
-            let key = (sequence.schema.clone(), sequence.name.clone());
-            catalog.names.insert(key, Relation::Sequence(sequence.clone()));
-            catalog.sequences.insert(sequence.id, sequence);
-        }
+        sequences.into_iter().for_each(|sequence| catalog.add_sequence(sequence));
         catalog
+    }
+
+    fn add_sequence(&mut self, sequence: Sequence) {
+        let sequence = Arc::new(sequence);
+        self.names.insert((sequence.schema.clone(), sequence.name.clone()), Relation::Sequence(sequence.clone()));
+        self.sequences.insert(sequence.id, sequence);
     }
 
     /// Returns this catalog with its tables replaced by converted ones, recording which entries have an earlier format.
@@ -304,6 +305,16 @@ impl Catalog {
     /// Replaces the table with the same OID, to preview a schema change. The name index is not updated.
     pub fn replace_table(&mut self, table: Table) {
         self.tables.insert(table.id, Arc::new(table));
+    }
+
+    /// Returns a copy in which the names of a table that is being created, and of its sequences, resolve.
+    #[doc(hidden)]
+    pub fn with_new_table(&self, table: &Table, sequences: &[Sequence]) -> Catalog {
+        let (mut catalog, table) = (self.clone(), Arc::new(table.clone()));
+        catalog.names.insert((table.schema.clone(), table.name.clone()), Relation::Table(table.clone()));
+        catalog.tables.insert(table.id, table);
+        sequences.iter().for_each(|sequence| catalog.add_sequence(sequence.clone()));
+        catalog
     }
 
     /// Returns the sequences that a table's columns own.

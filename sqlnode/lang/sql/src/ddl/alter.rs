@@ -178,6 +178,7 @@ impl Ddl<'_> {
         }
         let (keys, indexes, checks) = (table.foreign_keys.len(), table.indexes.len(), table.checks.len());
         self.add_column(table, def)?;
+        self.add_defaults(table, std::slice::from_ref(def))?;
         let at = table.columns.len() - 1;
         self.add_generation_expressions(table, std::slice::from_ref(def))?;
         let is_generated = table.columns[at].generated.is_some();

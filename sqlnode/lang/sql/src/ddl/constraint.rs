@@ -1,6 +1,5 @@
 //! Adds column and table constraints: it dispatches all kinds, and defines PRIMARY KEY, UNIQUE and CHECK.
 
-use rockpool_binder::Binder;
 use rockpool_catalog::{Check, Deferral, Index, StoredExpr, Table};
 use rockpool_parser::name::case_fold_ident;
 use rockpool_types::{Result, SqlError, SqlState, Type};
@@ -184,8 +183,7 @@ impl Ddl<'_> {
 
     /// Binds a CHECK condition against the table's new definition.
     pub(super) fn bind_check_condition(&self, table: &Table, given: &ast::Expr) -> Result<StoredExpr> {
-        let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[]);
-        let bound = binder.bind_stored_expr(given, Some(table), &Type::Bool)?;
+        let bound = self.with_preview_binder(|binder| binder.bind_stored_expr(given, Some(table), &Type::Bool))?;
         if bound.has_subquery() {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in check constraint"));
         }

@@ -102,7 +102,7 @@ impl Ddl<'_> {
                 format!("column \"{}\" has a generation expression and another source of values", column.name);
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let bound = self.binder().bind_stored_expr(expr, Some(table), &column.ty)?;
+        let bound = self.with_preview_binder(|binder| binder.bind_stored_expr(expr, Some(table), &column.ty))?;
         check_immutable(&bound, "column generation expression")?;
         let stored = self.store_expression(&bound)?;
         table.columns[at].generated = Some(stored);
@@ -118,7 +118,7 @@ impl Ddl<'_> {
 
     /// Adds a hidden column for an indexed expression, and returns its position. The caller fills it.
     pub(super) fn add_indexed_expression(&self, table: &mut Table, expr: &ast::Expr) -> Result<usize> {
-        let bound = self.binder().bind_key_expr(expr, table)?;
+        let bound = self.with_preview_binder(|binder| binder.bind_key_expr(expr, table))?;
         check_immutable(&bound, "index expression")?;
         super::table::check_column_type(&bound.ty())?;
         let stored = self.store_expression(&bound)?;

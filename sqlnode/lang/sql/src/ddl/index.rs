@@ -1,6 +1,5 @@
 //! Executes CREATE INDEX and DROP INDEX, and builds indexes over existing rows.
 
-use rockpool_binder::Binder;
 use rockpool_catalog::session::Row;
 use rockpool_catalog::{
     Deferral, Index, IndexColumnOptions, IndexTuning, Relation, StoredExpr, Table, decode_stored_row, index_entry_key,
@@ -185,8 +184,7 @@ impl Ddl<'_> {
 
     /// Binds a partial index's predicate against the table's new definition.
     pub(super) fn bind_index_predicate(&self, table: &Table, given: &ast::Expr) -> Result<StoredExpr> {
-        let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[]);
-        let bound = binder.bind_stored_expr(given, Some(table), &Type::Bool)?;
+        let bound = self.with_preview_binder(|binder| binder.bind_stored_expr(given, Some(table), &Type::Bool))?;
         if bound.has_subquery() {
             return fail(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in index predicate");
         }

@@ -84,6 +84,8 @@ pub(super) struct Ddl<'a> {
     has_revoked: bool,
     /// Sequences that this statement created for serial and identity columns.
     created_sequences: Vec<Sequence>,
+    /// The catalog with the table that CREATE TABLE is defining, once that has its columns.
+    preview: Option<Catalog>,
     /// The names that this statement has given to the indexes of partitions.
     claimed_names: Vec<String>,
     mode: SchemaChangeMode,
@@ -213,6 +215,7 @@ impl<'a> Ddl<'a> {
             access: None,
             has_revoked: false,
             created_sequences: vec![],
+            preview: None,
             claimed_names: vec![],
             mode,
             has_dangling_types: false,
@@ -259,6 +262,16 @@ impl<'a> Ddl<'a> {
 
     fn binder(&self) -> Binder<'a> {
         Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[])
+    }
+
+    /// Binds an expression whose literals may name the table that is being created, or its sequences.
+    fn with_preview_binder(&self, bind: impl FnOnce(&mut Binder<'_>) -> Result<Expr>) -> Result<Expr> {
+        let Some(preview) = &self.preview else { return bind(&mut self.binder()) };
+        let mut runtime = Runtime::new(preview, self.runtime.session, &[]);
+        if let Some(host) = self.runtime.host() {
+            runtime = runtime.with_routines(host, self.runtime.root(), 0);
+        }
+        bind(&mut Binder::new(self.catalog, runtime.session, &runtime, self.source, &[]))
     }
 
     fn run(&mut self, ast: &Ast, only: Option<&ast::ObjectName>) -> Result<&'static str> {

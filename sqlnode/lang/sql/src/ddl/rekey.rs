@@ -191,8 +191,9 @@ impl Ddl<'_> {
     }
 
     pub(super) fn render(&self, stored: &StoredExpr, table: &Table, pretty: bool) -> String {
-        let names = name_resolver(self.catalog, self.runtime.session);
-        let definitions = Definitions { catalog: self.catalog, text: text_context(self.runtime.session, &*names) };
+        let catalog = self.preview.as_ref().unwrap_or(self.catalog);
+        let names = name_resolver(catalog, self.runtime.session);
+        let definitions = Definitions { catalog, text: text_context(self.runtime.session, &*names) };
         definitions.render_expression(stored, Some(table), pretty)
     }
 

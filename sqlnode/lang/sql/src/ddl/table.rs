@@ -1,11 +1,10 @@
 //! Executes CREATE TABLE.
 
-use rockpool_binder::Binder;
 use rockpool_catalog::{
     Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
     is_system_column, is_temporary_schema,
 };
-use rockpool_parser::name::name_parts;
+use rockpool_parser::name::{case_fold_ident, name_parts};
 use rockpool_parser::{UNTYPED_MARKER, type_of_typed_table};
 use rockpool_plan::{Expr, Position, SequenceCall, encode_stored_expr};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
@@ -32,6 +31,8 @@ impl Ddl<'_> {
                 None => self.add_column(&mut table, column)?,
             }
         }
+        self.preview = Some(self.catalog.with_new_table(&table, &self.created_sequences));
+        self.add_defaults(&mut table, &create.columns)?;
         self.add_generation_expressions(&mut table, &create.columns)?;
         self.finish_child(&mut table, &parents, &create.columns)?;
         models.iter().try_for_each(|model| self.add_like_constraints(&mut table, model))?;
@@ -52,7 +53,7 @@ impl Ddl<'_> {
             (None, None) => return Ok(None),
         };
         parent.iter().try_for_each(|parent| self.inherit_columns(parent, 0, table))?;
-        self.apply_column_options(table, create).map(|()| parent)
+        Self::apply_column_options(table, create).map(|()| parent)
     }
 
     /// Returns the empty definition that CREATE TABLE starts from, or `None` if IF NOT EXISTS skips the statement.
@@ -101,7 +102,7 @@ impl Ddl<'_> {
         table
     }
 
-    /// Adds a column with its type, default and NOT NULL. Other constraints are added once all columns exist.
+    /// Adds a column with its type, sequence and NOT NULL. The rest is added once all columns exist.
     pub(super) fn add_column(&mut self, table: &mut Table, def: &ast::ColumnDef) -> Result<()> {
         let place = self.source.char_position(def.name.span.start);
         let name = validate_new_identifier(&def.name).map_err(|error| error.at(place))?;
@@ -126,7 +127,6 @@ impl Ddl<'_> {
             match &option.option {
                 ColumnOption::NotNull => column.not_null = true,
                 ColumnOption::Collation(name) => column.collation = self.binder().column_collation(name, &column.ty)?,
-                ColumnOption::Default(expr) => column.default = self.bind_column_default(expr, &column.ty)?,
                 ColumnOption::Generated { generated_as, sequence_options, generation_expr: None, .. } => {
                     column.identity = Some(match generated_as {
                         ast::GeneratedAs::Always => Identity::Always,
@@ -145,16 +145,29 @@ impl Ddl<'_> {
         self.put_column(table, at, column)
     }
 
+    /// Gives new columns their declared defaults, which may name the sequences of later columns.
+    pub(super) fn add_defaults(&self, table: &mut Table, defs: &[ast::ColumnDef]) -> Result<()> {
+        for def in defs {
+            for option in &def.options {
+                if let ColumnOption::Default(expr) = &option.option {
+                    let at = table.column_or_error(&case_fold_ident(&def.name))?;
+                    table.columns[at].default = self.bind_column_default(expr, &table.columns[at].ty)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Binds a column default of the given type. Returns `None` for NULL, which equals having no default.
     pub(super) fn bind_column_default(&self, given: &ast::Expr, ty: &Type) -> Result<Option<StoredExpr>> {
-        let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[]);
-        let bound = binder.bind_stored_expr(given, None, ty).map_err(|mut error| {
-            if error.state == SqlState::UNDEFINED_COLUMN {
-                error.state = SqlState::FEATURE_NOT_SUPPORTED;
-                error.message = "cannot use column reference in DEFAULT expression".to_string();
-            }
-            error
-        })?;
+        let bound =
+            self.with_preview_binder(|binder| binder.bind_stored_expr(given, None, ty)).map_err(|mut error| {
+                if error.state == SqlState::UNDEFINED_COLUMN {
+                    error.state = SqlState::FEATURE_NOT_SUPPORTED;
+                    error.message = "cannot use column reference in DEFAULT expression".to_string();
+                }
+                error
+            })?;
         if bound.has_subquery() {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in DEFAULT expression"));
         }

@@ -2,6 +2,7 @@
 
 mod collations;
 mod databases;
+mod own_names;
 mod partitions;
 mod privileges;
 mod routines;

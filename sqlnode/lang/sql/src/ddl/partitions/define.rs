@@ -48,8 +48,8 @@ pub(super) fn check_may_be_member(table: &Table) -> Result<()> {
 }
 
 impl Ddl<'_> {
-    /// Applies the column options of a new partition or typed table, which has its columns already.
-    pub(in crate::ddl) fn apply_column_options(&self, table: &mut Table, create: &ast::CreateTable) -> Result<()> {
+    /// Checks the column options of a new partition or typed table, which has its columns already, and applies NOT NULL.
+    pub(in crate::ddl) fn apply_column_options(table: &mut Table, create: &ast::CreateTable) -> Result<()> {
         let mut named = BTreeSet::new();
         for def in &create.columns {
             let at = table.column_or_error(&case_fold_ident(&def.name))?;
@@ -63,9 +63,7 @@ impl Ddl<'_> {
             for option in &def.options {
                 match &option.option {
                     ColumnOption::NotNull => column.not_null = true,
-                    ColumnOption::Default(value) if column.generated.is_none() => {
-                        column.default = self.bind_column_default(value, &column.ty)?;
-                    }
+                    ColumnOption::Default(_) if column.generated.is_none() => {}
                     ColumnOption::Default(_) | ColumnOption::Generated { .. } => {
                         return Err(SqlError::unsupported(format!("{} in a partition or typed table", option.option)));
                     }
@@ -123,7 +121,7 @@ impl Ddl<'_> {
         if matches!(given, ast::Expr::Identifier(name) if rockpool_catalog::is_system_column(&case_fold_ident(name))) {
             return fail(SqlState::INVALID_OBJECT_DEFINITION, "cannot use a system column in a partition key");
         }
-        let bound = self.binder().bind_key_expr(given, table)?.uncollated().clone();
+        let bound = self.with_preview_binder(|binder| binder.bind_key_expr(given, table))?.uncollated().clone();
         check_immutable(&bound, "partition key expression")?;
         let (expr, ty) = (self.store_expression(&bound)?, bound.ty());
         let read = expr.referenced_columns();
