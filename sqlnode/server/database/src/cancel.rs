@@ -36,8 +36,10 @@ pub struct CancelSlot {
 
 #[derive(Debug, Default)]
 struct SlotState {
-    /// Whether a statement is running. A cancel request that arrives after it has ended has no effect.
+    /// Whether a statement is running.
     running: bool,
+    /// True from the first statement of a query or pipeline until its end. Outside of that, nothing can be cancelled.
+    in_batch: bool,
     cause: Option<CancelCause>,
     /// True once the session must end. Its cause then cancels every later statement too.
     ended: bool,
@@ -50,14 +52,30 @@ impl CancelSlot {
         Arc::clone(&self.flag)
     }
 
-    /// Marks the end of the statement.
+    /// Marks the end of the statement. A cancellation that it has not noticed stays for the next, but a timeout does not.
     pub fn end_statement(&self) {
         self.set_running(false);
+    }
+
+    /// Marks the end of a query or pipeline, unless a statement is still running.
+    pub fn end_batch(&self) {
+        let mut state = self.state.lock();
+        if !state.running {
+            state.in_batch = false;
+            self.clear_cause(&mut state);
+        }
     }
 
     fn set_running(&self, running: bool) {
         let mut state = self.state.lock();
         state.running = running;
+        state.in_batch |= running;
+        if state.cause == Some(CancelCause::Timeout) {
+            self.clear_cause(&mut state);
+        }
+    }
+
+    fn clear_cause(&self, state: &mut SlotState) {
         if !state.ended && state.cause.take().is_some() {
             self.flag.store(false, Ordering::SeqCst);
         }
@@ -67,11 +85,11 @@ impl CancelSlot {
         self.state.lock().running
     }
 
-    /// Cancels the running statement, if there is one.
+    /// Cancels the running statement, or else the next one of its query or pipeline.
     pub fn cancel(&self, cause: CancelCause) {
         let mut state = self.state.lock();
-        if state.running {
-            state.cause.get_or_insert(cause);
+        if state.running || (state.in_batch && cause != CancelCause::Timeout) {
+            state.cause = state.cause.filter(|earlier| *earlier != CancelCause::Timeout).or(Some(cause));
             self.raise_flag();
         }
     }
@@ -262,6 +280,7 @@ mod tests {
         assert_eq!(one.slot.cancellation_error().state, SqlState::QUERY_CANCELED);
         let flag = one.slot.begin_statement();
         one.slot.end_statement();
+        one.slot.end_batch();
         cancels.handle_cancel_request(one.process, &7i32.to_be_bytes());
         assert!(!flag.load(Ordering::SeqCst));
         let process = one.process;

@@ -35,7 +35,8 @@ pub(crate) fn bind_portal(
     let ahead =
         given.map(|((bytes, ty), format)| bytes.as_ref().map_or(0, |bytes| estimate_decode_bytes(bytes, ty, *format)));
     let ahead: usize = ahead.sum();
-    let mut memory = block.session_info().limits.memory.hold(ahead + bind.portal.len())?;
+    let limits = &block.session_info().limits;
+    let mut memory = limits.memory.hold(ahead + bind.portal.len())?;
     let mut params = Vec::with_capacity(types.len());
     if !types.is_empty() {
         let names = statement.prepared.as_ref().map(|prepared| prepared.names(block.session_info()));
@@ -51,10 +52,12 @@ pub(crate) fn bind_portal(
                 Some(bytes) if ty.user_defined().is_some() => {
                     rockpool_sql::undecoded_param(bytes, formats[index] == Format::Binary)
                 }
-                Some(bytes) => decode(bytes, ty, formats[index], &context).map_err(|error| {
-                    let detail = format!("parameter ${} of type {ty}", index + 1);
-                    if error.detail.is_some() { error } else { error.with_detail(detail) }
-                })?,
+                Some(bytes) => {
+                    limits.enforce(ahead, || decode(bytes, ty, formats[index], &context)).map_err(|error| {
+                        let detail = format!("parameter ${} of type {ty}", index + 1);
+                        if error.detail.is_some() { error } else { error.with_detail(detail) }
+                    })?
+                }
             });
             // Update the memory reservation after each parameter: a decoded number can be far larger than its wire
             // form.

@@ -140,3 +140,34 @@ async fn superusers_have_reserved_connections() {
     let _third = server.connect().await;
     assert_eq!(sqlstate_of(server.connect_with(&server.config()).await.map(drop)), "53300");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_replies_are_sent_as_they_arise_and_can_be_cancelled() {
+    let (server, root) = start_with_table().await;
+    let setup = "BEGIN; DELETE FROM a;
+        SELECT count(set_config('a.b' || g, repeat('x', 8000), false)) FROM generate_series(1, 100) g;
+        DECLARE wide SCROLL CURSOR WITH HOLD FOR SELECT repeat('x', 800000);
+        DECLARE long CURSOR WITH HOLD FOR SELECT 1e-16000 FROM generate_series(1, 5000)";
+    let mut client = server.raw_login().await;
+    // The replies exceed the sockets' buffers, so the session cannot reach its COMMIT before the client reads them.
+    for (statement, count) in [("SAVEPOINT s; SHOW ALL;", 100), ("FETCH FIRST wide;", 100), ("FETCH ALL long;", 1)] {
+        client.send(&[query(setup), query(&(statement.repeat(count) + "COMMIT")), query("ROLLBACK")]).await;
+        assert_eq!(client.read_until_ready().await, "CCTDCCCZ");
+        client.receive().await;
+        root.execute("SELECT pg_cancel_backend($1)", &[&pid_where(&root, "true").await]).await.unwrap();
+        assert!(client.read_until_ready().await.ends_with("E(57014)Z"), "{statement}");
+        assert_eq!(client.read_until_ready().await, "CZ");
+    }
+    assert_eq!(root.execute("TABLE a", &[]).await.unwrap(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_copy_sends_no_part_of_a_row() {
+    let server = Server::start().await;
+    let mut client = server.raw_login().await;
+    client
+        .send(&[query("SET client_encoding = 'LATIN1'"), query("COPY (SELECT 1, chr(8364)) TO STDOUT (FORMAT binary)")])
+        .await;
+    client.read_until_ready().await;
+    assert_eq!(client.read_until_ready().await, "HE(22P05)Z");
+}

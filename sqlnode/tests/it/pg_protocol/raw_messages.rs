@@ -168,3 +168,37 @@ async fn writing_portal_cannot_be_executed_twice() {
     raw.send(&twice).await;
     assert_eq!(raw.read_until_ready().await, "12CE(55000)Z");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn decoding_a_parameter_times_out() {
+    let server = Server::start().await;
+    let mut client = server.raw_login().await;
+    let numbers = format!("{{{}1}}", "1e130000,".repeat(1_000));
+    let messages = extended_query("SELECT $1::numeric[] IS NULL", &[], &[&numbers]);
+    // A named statement sets the timeout, so that it does not cover the other's planning.
+    let set = [
+        message(b'P', b"s\0SET statement_timeout = 1\0\0\0"),
+        message(b'B', b"\0s\0\0\0\0\0\0\0"),
+        messages[2].clone(),
+    ];
+    client.send(&[&messages[..1], &set, &messages[1..]].concat()).await;
+    assert_eq!(client.read_until_ready().await, "112CE(57014)Z");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cancellation_between_statements_fails_only_its_own_pipeline() {
+    let server = Server::start().await;
+    let (root, mut client) = (server.connect().await, server.raw_login().await);
+    let cancel = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()";
+    let create = extended_query("CREATE TABLE t ()", &[], &[]);
+    for rest in [extended_query("COMMIT", &[], &[]), vec![message(b'S', b"")]] {
+        client.send(&create[..3]).await;
+        while client.receive().await.0 != b'C' {}
+        root.batch_execute(cancel).await.unwrap();
+        client.send(&rest).await;
+        assert_eq!(client.read_until_ready().await.trim_start_matches(['1', '2']), "E(57014)Z");
+    }
+    root.batch_execute(cancel).await.unwrap();
+    client.send(&create).await;
+    assert_eq!(client.read_until_ready().await, "12CZ");
+}

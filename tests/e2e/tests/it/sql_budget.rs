@@ -111,6 +111,7 @@ fn calls() -> Vec<Case> {
         ("to_json(repeat(chr(1), 12000000))", "53200"),
         ("repeat('1 ', 10000000)::timestamp", "22007"),
         ("repeat('a.', 14000000)::regclass", "42602 42P01"),
+        ("array_fill(1e130000, ARRAY[60000])", "53200"),
         ("parse_ident(repeat('a.', 14000000))", "53200"),
         ("array_fill(repeat('x', 100)::bytea, ARRAY[400000])::text[]", "53200"),
         ("concat('[', repeat('[[[[[]]]]],', 300000), '1]')::jsonb", "53200"),
@@ -254,6 +255,21 @@ fn loops_over_long_lists_time_out() -> Result<()> {
         case("default names", format!("CREATE TABLE c ({})", list("CHECK (true)", 5_000)), "57014"),
     ];
     check("SET statement_timeout = 1000", cases)
+}
+
+#[test]
+fn a_row_that_is_too_large_to_print_fails_its_statement_alone() -> Result<()> {
+    // Each level doubles the quotes. Earlier rows have been sent by then.
+    let value = nest("ROW(@)", "repeat('\"', CASE g WHEN 100 THEN 2000 ELSE 0 END)", 10);
+    let query = format!("SELECT {} FROM (SELECT {value} x FROM generate_series(1, 100) g OFFSET 0) s", list("x", 40));
+    check(
+        "",
+        vec![
+            case("query", &query, "53200"),
+            case("one value", format!("SELECT {}", nest("ROW(@)", "repeat('\"', 1000000)", 11)), REFUSED),
+            case("cursor", format!("DECLARE c CURSOR WITH HOLD FOR {query}; FETCH ALL c"), "53200"),
+        ],
+    )
 }
 
 #[test]

@@ -21,7 +21,7 @@ const SIGNIFICANT_DIGITS_MIN: i64 = 16;
 const RESULT_SCALE_MAX: i64 = 1_000;
 
 /// An exact decimal number, an infinity or NaN. The scale affects printing only: 1.0 and 1.00 are equal.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum Numeric {
     /// Sorts below all other values.
     NegativeInfinity,
@@ -36,6 +36,24 @@ pub enum Numeric {
     PositiveInfinity,
     /// Not a number: equal to itself and above everything else.
     NaN,
+}
+
+impl Clone for Numeric {
+    /// Other large values are shared, but digits are copied, so any loop that repeats a value needs this checkpoint.
+    #[inline]
+    fn clone(&self) -> Self {
+        match self {
+            Numeric::Finite { digits, scale } => {
+                if digits.bits() > u64::from(u128::BITS) {
+                    rockpool_budget::checkpoint();
+                }
+                Numeric::Finite { digits: digits.clone(), scale: *scale }
+            }
+            Numeric::NegativeInfinity => Numeric::NegativeInfinity,
+            Numeric::PositiveInfinity => Numeric::PositiveInfinity,
+            Numeric::NaN => Numeric::NaN,
+        }
+    }
 }
 
 use Numeric::{Finite, NaN, NegativeInfinity, PositiveInfinity};

@@ -314,6 +314,8 @@ fn parse_reg_oid(text: &str, state: SqlState, what: &str, find: impl Fn(&str) ->
 
 /// Formats a value in text format. NULL has no text form and gives an empty string.
 pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> String {
+    // A small value can have a long text, and a row has many.
+    rockpool_budget::checkpoint();
     rockpool_budget::make_room(value.copy_bytes());
     match value {
         Value::Null => String::new(),
@@ -372,6 +374,8 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
                     let text = encode_text(value, ty, context);
                     let plain = |c: char| !matches!(c, '"' | '\\' | '(' | ')' | ',') && !c.is_ascii_whitespace();
                     if text.is_empty() || !text.chars().all(plain) {
+                        // Each level of nesting doubles the quotes.
+                        rockpool_budget::make_room(text.len() * 2);
                         let _ = write!(out, "\"{}\"", text.replace('\\', "\\\\").replace('"', "\"\""));
                     } else {
                         out.push_str(&text);

@@ -18,8 +18,7 @@ use rockpool_database::log_target;
 use rockpool_database::roles::{self, SessionRole, TransactionalRoles};
 use rockpool_proto::limits::PG_MESSAGE_BYTES_MAX;
 use rockpool_session::{
-    Action, Event, FetchedRows, Format, Frontend, Input, Now, Output, Reply, Settings, SqlSession, StatementResult,
-    TransactionStatus,
+    Action, Event, Frontend, Input, Now, Output, Reply, Settings, SqlSession, StatementResult, TransactionStatus,
 };
 use rockpool_sql::{CommandTag, MemoryReservation, RoleExecutor, RoleStatement, SqlError, SqlState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -214,14 +213,17 @@ impl Connection {
         }
     }
 
-    /// Passes an event to the session. Parsing a long text can be cancelled, and times out like a statement.
+    /// Passes an event to the session. Parsing a long text or parameter can be cancelled, and times out.
     fn handle_event(&mut self, now: Now, event: Event) {
         let text_bytes = match &event {
             Event::Session(Input::Client(Frontend::Query(sql) | Frontend::Parse { sql, .. })) => sql.len(),
+            Event::Session(Input::Client(Frontend::Bind(bind))) => {
+                bind.params.iter().flatten().map(|it| it.len()).sum()
+            }
             _ => 0,
         };
         if text_bytes > 0 && self.registered.slot.is_cancelled() {
-            // The cancellation came too late for the previous text.
+            // A timeout came too late for the previous text.
             self.stop_statement_timer();
         }
         if text_bytes < LONG_TEXT_BYTES_MIN {
@@ -267,6 +269,7 @@ impl Connection {
             }
         }
         self.streams.drop_closed();
+        self.flush_if_full().await?;
         Ok(self.next_message().await?.map(Event::Session))
     }
 
@@ -350,12 +353,14 @@ impl Connection {
             }
             Output::Reply(reply) => self.queue_reply(reply),
             Output::Flush => {
+                self.registered.slot.end_batch();
                 self.flush().await?;
                 // A later retry must undo neither the replies nor the advisory locks from before this point.
                 self.output_len_at_start = 0;
                 self.locks.begin_attempt(self.session.settings().lock_timeout(), false).await;
             }
             Output::Start { timeout } => {
+                self.flush_if_full().await?;
                 self.output_len_at_start = self.output.buffer.len();
                 self.start_statement_timer(timeout);
             }
@@ -376,12 +381,7 @@ impl Connection {
             }
             Output::Run => return self.run_current_statement().await.map(Some),
             Output::Fetch { rows, formats, describe } => {
-                if let Some(fetch) = rows.stream() {
-                    let fetched = Box::pin(self.send_streamed_rows(rows.query(), fetch, &formats, describe)).await?;
-                    return answer(Input::Ran(fetched));
-                }
-                let fetched = self.queue_fetched_rows(&rows, &formats, describe);
-                return answer(Input::Ran(StatementResult::done(fetched)));
+                return answer(Input::Ran(Box::pin(self.send_fetched_rows(&rows, &formats, describe)).await?));
             }
             Output::Unsay => self.output.buffer.truncate(self.output_len_at_start),
             Output::Again(pause) => return answer(Input::Resumed(self.wait_before_retry(pause).await)),
@@ -467,10 +467,15 @@ impl Connection {
     fn queue_reply(&mut self, mut reply: Reply) {
         if let Reply::Error(error) = &mut reply {
             if error.state == SqlState::QUERY_CANCELED && self.registered.slot.is_cancelled() {
-                error.message.clone_from(&self.registered.slot.cancellation_error().message);
+                let cause = self.registered.slot.cancellation_error();
+                error.state = cause.state;
+                error.message.clone_from(&cause.message);
             }
-            self.stop_statement_timer();
             self.shared.metrics.statement_failed(error.state.as_str());
+        }
+        if matches!(reply, Reply::Error(_) | Reply::Ready(_)) {
+            self.stop_statement_timer();
+            self.registered.slot.end_batch();
         }
         self.output.encoding = self.session.settings().client_encoding();
         match reply {
@@ -479,24 +484,6 @@ impl Connection {
             }
             reply => self.output.put_reply(reply),
         }
-    }
-
-    /// Appends a cursor's rows to the output buffer.
-    fn queue_fetched_rows(
-        &mut self,
-        rows: &FetchedRows,
-        formats: &[Format],
-        describe: bool,
-    ) -> Result<CommandTag, SqlError> {
-        let Connection { session, output, .. } = self;
-        let columns = rows.query().columns().unwrap_or_default();
-        if describe {
-            output.put_row_description(columns, formats);
-        }
-        let names = rows.query().names(session.info());
-        let context = session.text_context(&*names);
-        rows.rows().try_for_each(|row| output.put_data_row(row, columns, formats, &context))?;
-        Ok(CommandTag::Fetch(rows.count() as u64))
     }
 
     /// Enables cancellation and starts the timeout for a new statement.

@@ -127,8 +127,11 @@ impl Connection {
         }
         let run = || execute_with_sequence_values(prepared, &[], store, info, database, numbers, &mut sink);
         let ran = tokio::task::block_in_place(run);
-        sink.line.extend(copy.format().tail());
-        sink.send_line();
+        // After an error, the line may hold part of a row.
+        if ran.is_ok() {
+            sink.line.extend(copy.format().tail());
+            sink.send_line();
+        }
         let broken = sink.broken;
         drop(names);
         if let Some(error) = broken {
@@ -201,7 +204,7 @@ impl Connection {
         self.session.refresh_time_and_seed();
         let values = tokio::task::block_in_place(|| {
             let names = insert.names(self.session.info());
-            decoder.take_batch(&self.session.text_context(&*names))
+            self.session.info().limits.enforce(0, || decoder.take_batch(&self.session.text_context(&*names)))
         })?;
         Ok(Some(Batch { insert, values, step: CopyStep::Rows }))
     }

@@ -34,6 +34,18 @@ pub(crate) struct Outbox {
     pub(crate) encoding: Encoding,
 }
 
+/// Takes back a message that an error or the statement's budget has interrupted.
+struct PartialMessage<'a> {
+    buffer: &'a mut BytesMut,
+    complete_bytes: usize,
+}
+
+impl Drop for PartialMessage<'_> {
+    fn drop(&mut self) {
+        self.buffer.truncate(self.complete_bytes);
+    }
+}
+
 impl Outbox {
     fn put_message(&mut self, message: &impl Message) {
         let start = self.buffer.len();
@@ -135,32 +147,26 @@ impl Outbox {
         context: &TextContext<'_>,
     ) -> Result<(), SqlError> {
         let start = self.buffer.len();
-        self.buffer.put_u8(b'D');
-        self.buffer.put_i32(0);
-        self.buffer.put_i16(row.len() as i16);
+        let mut partial = PartialMessage { buffer: &mut self.buffer, complete_bytes: start };
+        let buffer = &mut *partial.buffer;
+        buffer.put_u8(b'D');
+        buffer.put_i32(0);
+        buffer.put_i16(row.len() as i16);
         for (index, (value, column)) in row.iter().zip(columns).enumerate() {
             let format = formats.get(index).copied().unwrap_or(Format::Text);
             if value.is_null() {
-                self.buffer.put_i32(-1);
+                buffer.put_i32(-1);
                 continue;
             }
-            let bytes = encode_for_client(value, &column.ty, format == Format::Binary, context)
-                .inspect_err(|_| self.buffer.truncate(start))?;
+            let bytes = encode_for_client(value, &column.ty, format == Format::Binary, context)?;
             // A value that is too long for its length field makes the whole row too long, which is rejected below.
-            self.buffer.put_i32(i32::try_from(bytes.len()).unwrap_or(i32::MAX));
-            self.buffer.put_slice(&bytes);
+            buffer.put_i32(i32::try_from(bytes.len()).unwrap_or(i32::MAX));
+            buffer.put_slice(&bytes);
         }
-        let length = self.buffer.len() - start - 1;
-        match i32::try_from(length) {
-            Ok(length) => self.buffer[start + 1..start + 5].copy_from_slice(&length.to_be_bytes()),
-            Err(_) => {
-                self.buffer.truncate(start);
-                return Err(SqlError::new(
-                    rockpool_sql::SqlState::PROGRAM_LIMIT_EXCEEDED,
-                    "a row is larger than 2 GiB",
-                ));
-            }
-        }
+        let length = i32::try_from(buffer.len() - start - 1)
+            .map_err(|_| SqlError::new(rockpool_sql::SqlState::PROGRAM_LIMIT_EXCEEDED, "a row is larger than 2 GiB"))?;
+        buffer[start + 1..start + 5].copy_from_slice(&length.to_be_bytes());
+        partial.complete_bytes = buffer.len();
         Ok(())
     }
 

@@ -18,7 +18,7 @@ use bytes::BytesMut;
 use rockpool_database::cancel::locks_lost_error;
 use rockpool_database::database::{Database, Transaction, sql_error};
 use rockpool_proto::limits::PG_PORTAL_BYTES_MAX;
-use rockpool_session::{BufferedRows, Event, Format, IsolationInput, RowDestination, StatementResult, StreamFetch};
+use rockpool_session::{BufferedRows, Event, FetchedRows, Format, IsolationInput, RowDestination, StatementResult};
 use rockpool_sql::{
     Column, CommandTag, MemoryReservation, Outcome, Prepared, Row, RowSink, SequenceRequest, SequenceValues,
     SessionInfo, SqlError, SqlState, Statement, StatementKind, Store, Type, Value, row_bytes,
@@ -294,19 +294,23 @@ impl Connection {
         }
     }
 
-    /// Computes rows of a streamed cursor or portal, and sends them as they come.
-    pub(super) async fn send_streamed_rows(
+    /// Sends rows of a cursor or portal. A streamed one computes them meanwhile.
+    pub(super) async fn send_fetched_rows(
         &mut self,
-        query: &Prepared,
-        fetch: &StreamFetch,
+        rows: &FetchedRows,
         formats: &[Format],
         describe: bool,
     ) -> Result<StatementResult, ConnectionEnd> {
-        let _slot = match self.open.role_limits.acquire_slot(&self.registered.slot).await {
+        let slot = match rows.stream() {
+            Some(_) => self.open.role_limits.acquire_slot(&self.registered.slot).await,
+            None => Ok(None),
+        };
+        let _slot = match slot {
             Ok(slot) => slot,
             Err(error) => return Ok(StatementResult::done(Err(error))),
         };
         let Connection { transaction, session, output, stream, streams, .. } = self;
+        let (query, limits) = (rows.query(), &session.info().limits);
         let (columns, names) = (query.columns().unwrap_or_default(), query.names(session.info()));
         if describe {
             output.put_row_description(columns, formats);
@@ -324,12 +328,16 @@ impl Connection {
             left: &mut left,
             broken: &mut broken,
         };
-        let mut send = |row: &Row| match sink.put_row(row)? {
+        // Each row has its own budget, so that an interruption never unwinds through the cursor.
+        let mut send = |row: &Row| match limits.check_cancel().and_then(|()| limits.enforce(0, || sink.put_row(row)))? {
             ControlFlow::Continue(()) => Ok(()),
             ControlFlow::Break(()) => Err(SqlError::internal("the connection has ended")),
         };
         let store = transaction.as_mut().map(Transaction::store_mut);
-        let fetched = tokio::task::block_in_place(|| streams.fetch(fetch, store, &mut send));
+        let fetched = tokio::task::block_in_place(|| match rows.stream() {
+            Some(fetch) => streams.fetch(fetch, store, &mut send),
+            None => rows.rows().try_for_each(send).map(|()| rows.count() as u64),
+        });
         drop(names);
         let done = fetched.map(CommandTag::Fetch).map_err(|error| self.with_cancel_cause(error));
         broken.map_or(Ok(StatementResult { left, ..StatementResult::done(done) }), |error| Err(error.into()))
@@ -362,6 +370,11 @@ impl Connection {
     /// Sends the buffered output to the client.
     pub(super) async fn flush(&mut self) -> Result<(), ConnectionEnd> {
         send_buffer(&mut *self.stream, &mut self.output.buffer).await.map_err(ConnectionEnd::Io)
+    }
+
+    /// Keeps the replies to many statements or messages from piling up.
+    pub(super) async fn flush_if_full(&mut self) -> Result<(), ConnectionEnd> {
+        if self.output.buffer.len() < FLUSH_THRESHOLD_BYTES { Ok(()) } else { self.flush().await }
     }
 }
 

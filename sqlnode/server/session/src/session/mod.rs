@@ -259,7 +259,10 @@ impl SqlSession {
             Frontend::Sync => {
                 self.skipping = false;
                 match self.block.transaction_status() {
-                    TransactionStatus::Implicit => self.commit(CommitTrigger::Pipeline),
+                    TransactionStatus::Implicit => {
+                        self.info().limits.check_cancel()?;
+                        self.commit(CommitTrigger::Pipeline);
+                    }
                     _ => self.send_ready_for_query(),
                 }
             }

@@ -62,6 +62,8 @@ impl SqlSession {
         statement: Arc<Statement>,
         executed: Option<PortalExecution>,
     ) -> Result<(), SqlError> {
+        // Statements such as SAVEPOINT, SET and COMMIT have no checkpoint of their own.
+        self.info().limits.check_cancel()?;
         self.emit_statement_start();
         let extended = executed.is_some();
         self.block.in_script = !extended && !self.single;
