@@ -63,6 +63,24 @@ pub(crate) fn sort_time(signed: SignedTimes, now_ms: u64) -> (HybridTime, Option
     (place, ahead.min())
 }
 
+/// Follows the dates of one chain, so that entries from the future do not sort before what their author wrote earlier.
+#[derive(Debug, Default)]
+pub(crate) struct LeapWatch {
+    last: HybridTime,
+    before_leap: HybridTime,
+}
+
+impl LeapWatch {
+    /// Takes the next entry's final sort time. Returns the last one before the latest leap, unless that is later.
+    pub(crate) fn floor_for(&mut self, dated: HybridTime) -> HybridTime {
+        if dated.ms.saturating_sub(self.last.ms) > AHEAD_MS_MAX {
+            self.before_leap = self.last;
+        }
+        self.last = dated;
+        self.before_leap.min(dated)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct HybridClock {
     latest: HybridTime,

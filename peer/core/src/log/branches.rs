@@ -89,6 +89,7 @@ impl MessageLog {
             self.withdrawn.remove(&id);
             self.removal_claims.remove(&id);
             self.sealed.remove(&id);
+            self.undated.remove(&id);
             self.old_offers.ids.remove(&id);
             self.missing_bodies.remove(&id);
             if let Some(retracted_by) = self.retractions.get_mut(&id) {

@@ -34,6 +34,7 @@ pub(super) fn quota_cost(wire_bytes: usize) -> u32 {
 /// One device's entries in the log, without gaps.
 #[derive(Debug, Default)]
 pub(super) struct Chain {
+    pub(super) leaps: crate::entry::clock::LeapWatch,
     /// Entries up to this counter were deleted by their author's checkpoint.
     gone: u64,
     /// The counter and `first_kept` of the newest checkpoint entry.

@@ -73,7 +73,7 @@ use self::rules::RetentionSweep;
 pub(crate) use self::rules::{ClockDoubt, LogQuota, RetentionScope};
 use self::stroke_index::StrokeIndex;
 use crate::common::record::{Record, View};
-use crate::entry::clock::HybridClock;
+use crate::entry::clock::{AHEAD_MS_MAX, HybridClock, HybridTime};
 use crate::entry::{
     Body, EntryHash, EntryId, EntryRange, FileOffer, Format, Header, Kind, LastEntry, Lineage, OrderKey, Removal,
     StoredEntry,
@@ -121,6 +121,8 @@ pub struct MessageLog {
     order: BTreeSet<OrderKey>,
     /// Entries dated implausibly far ahead, keyed by when to recompute their sort times.
     ahead: BTreeSet<(u64, EntryId)>,
+    /// Those entries, each with the sort time that it must not precede.
+    undated: BTreeMap<EntryId, HybridTime>,
     /// Entry -> its retractions. Their permission is checked on use.
     retractions: BTreeMap<EntryId, BTreeSet<EntryId>>,
     /// Offer -> its first withdrawal.
@@ -192,6 +194,7 @@ impl MessageLog {
             chains: BTreeMap::new(),
             order: BTreeSet::new(),
             ahead: BTreeSet::new(),
+            undated: BTreeMap::new(),
             retractions: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
             vouched: BTreeMap::new(),
@@ -485,12 +488,12 @@ impl MessageLog {
     /// Adds the next entry of a chain to the in-memory indexes.
     fn index(&mut self, entry: &StoredEntry, has_body: bool, bytes: u32, wall_ms: u64) {
         let id = entry.id;
-        let (place, again_at) = entry.sort_time(wall_ms);
+        let floor = self.chains.entry(id.device).or_default().leaps.floor_for(entry.sort_time(u64::MAX).0);
+        let place = self.choose_place(entry, floor, wall_ms);
         match id.device == self.me {
             true => self.clock.observe_own(entry.header.time),
             false => self.clock.observe(place, wall_ms),
         }
-        self.ahead.extend(again_at.map(|at| (at, id)));
         match &entry.body {
             Body::Retract(target) => {
                 self.references.insert(entry);
@@ -559,14 +562,23 @@ impl MessageLog {
         }
     }
 
+    /// Returns an entry's sort time for now, and plans to look at it again if its date is in the future.
+    fn choose_place(&mut self, entry: &StoredEntry, floor: HybridTime, wall_ms: u64) -> HybridTime {
+        let (place, again_at) = entry.sort_time(wall_ms);
+        let Some(again_at) = again_at else { return place };
+        let floor_from = Some(floor.ms.saturating_sub(AHEAD_MS_MAX)).filter(|at| *at > wall_ms);
+        self.undated.insert(entry.id, floor);
+        self.ahead.insert((again_at.min(floor_from.unwrap_or(u64::MAX)), entry.id));
+        if floor_from.is_some() { place } else { place.max(floor) }
+    }
+
     /// Advances the wall clock, and re-sorts entries whose future timestamps have become plausible.
     pub(crate) fn set_time(&mut self, wall_ms: u64) {
         for _ in 0..RESORTS_PER_CALL {
             let Some((at, id)) = self.ahead.first().copied().filter(|(at, _)| *at <= wall_ms) else { return };
             self.ahead.remove(&(at, id));
-            let Some(entry) = self.entry(id) else { continue };
-            let (place, again_at) = entry.sort_time(wall_ms);
-            self.ahead.extend(again_at.map(|at| (at, id)));
+            let Some((floor, entry)) = self.undated.remove(&id).zip(self.entry(id)) else { continue };
+            let place = self.choose_place(&entry, floor, wall_ms);
             let before = self.chains.get_mut(&id.device).and_then(|chain| chain.set_sort_time(id.counter, place));
             if let Some(time) = before {
                 self.strokes.mark_entry_changed(id);
@@ -590,6 +602,7 @@ impl MessageLog {
     fn forget_before(&mut self, device: DeviceId, counter: u64) -> Option<(u64, u64)> {
         let going = self.chains.get_mut(&device)?.truncate_before(counter);
         for (counter, known) in &going {
+            self.undated.remove(&EntryId { device, counter: *counter });
             let id = EntryId { device, counter: *counter };
             self.order.remove(&OrderKey { time: known.place, id });
             self.conversation.forget(id);

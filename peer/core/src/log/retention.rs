@@ -5,7 +5,8 @@
 //!   device rule   ...................... deleted ... now - keep | retained
 //! ```
 //!
-//! A message's age comes from its sort time, so a clock set to the future cannot extend its life. The header stays, so
+//! A message's age comes from its sort time, and one from the future expires with the next dated entry of its device.
+//! The header stays, so
 //! the chain still verifies and can be forwarded. File offers last until they are withdrawn, except those with a
 //! caption or thumbnails, and whispered ones, because a relay cannot tell what a whisper contains.
 
@@ -51,7 +52,7 @@ impl MessageLog {
         let covers = |sweep: &RetentionSweep| {
             self.place(id).is_some_and(|at| sweep.rule.since_ms <= at.time.ms && at <= sweep.done)
         };
-        self.sweeps.values().any(covers)
+        self.sweeps.values().any(covers) && !(self.undated.contains_key(&id) && self.has_body(id))
     }
 
     /// Returns whether an arriving entry is too old for its body to be stored.
@@ -60,7 +61,7 @@ impl MessageLog {
             let said_ms = entry.sort_time(wall_ms).0.ms;
             rule.since_ms <= said_ms && said_ms.saturating_add(rule.keep_ms) <= self.expiry_time_ms(wall_ms)
         };
-        can_expire(entry) && self.sweeps.values().any(covers)
+        can_expire(entry) && entry.sort_time(wall_ms).1.is_none() && self.sweeps.values().any(covers)
     }
 
     /// Deletes expired bodies. Returns the wall-clock time at which there is more to do.
@@ -75,6 +76,21 @@ impl MessageLog {
         wall_ms.min(self.clock_doubt.expiry_limit_ms.unwrap_or(u64::MAX))
     }
 
+    fn expire(&mut self, id: EntryId) {
+        let expires = match self.kind(id) {
+            Some(Kind::FileOffer) => self.entry(id).is_some_and(|entry| can_expire(&entry)),
+            kind => kind.is_some_and(Kind::is_user_content),
+        };
+        if expires {
+            let is_wanted = self.missing_bodies.contains(&id) || self.old_offers.ids.contains(&id);
+            self.delete_body_and_edits(id);
+            if is_wanted && self.kind(id) == Some(Kind::FileOffer) {
+                self.old_offers.ids.insert(id);
+            }
+            self.take_set_aside(id);
+        }
+    }
+
     fn run_retention_sweep(&mut self, scope: RetentionScope, wall_ms: u64) -> Option<u64> {
         let now_ms = self.expiry_time_ms(wall_ms);
         for _ in 0..ENTRIES_PER_CALL {
@@ -85,17 +101,10 @@ impl MessageLog {
                 return Some(due_ms.saturating_add(wall_ms - now_ms));
             }
             sweep.done = next;
-            let expires = match self.kind(next.id) {
-                Some(Kind::FileOffer) => self.entry(next.id).is_some_and(|entry| can_expire(&entry)),
-                kind => kind.is_some_and(Kind::is_user_content),
-            };
-            if expires {
-                let is_wanted = self.missing_bodies.contains(&next.id) || self.old_offers.ids.contains(&next.id);
-                self.delete_body_and_edits(next.id);
-                if is_wanted && self.kind(next.id) == Some(Kind::FileOffer) {
-                    self.old_offers.ids.insert(next.id);
-                }
-                self.take_set_aside(next.id);
+            if !self.undated.contains_key(&next.id) {
+                let earlier = (1..next.id.counter).rev().map(|counter| EntryId { counter, ..next.id });
+                let undated = Vec::from_iter(earlier.take_while(|id| self.undated.contains_key(id)));
+                undated.into_iter().chain([next.id]).for_each(|id| self.expire(id));
             }
         }
         Some(wall_ms)

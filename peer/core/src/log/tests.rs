@@ -120,6 +120,19 @@ fn any_order_of_arrival_gives_the_same_log() {
 
 /// Messages from a device whose clock says 2099 must not stay at the end of everybody's history.
 #[test]
+fn entries_from_the_future_follow_their_authors_earlier_ones() {
+    let (now, year) = (1_800_000_000_000, 31_536_000_000);
+    let (disk, mut previous) = (Memory::default(), None);
+    let mut log = open_log(9, &disk);
+    for (counter, ms) in (1..).zip([now - 1, now, now + year, now + year + 1]) {
+        let entry = signed_entry(1, counter, previous, ms, text("hello"));
+        previous = Some(entry.hash());
+        drop(log.insert(&directory(&[1]), entry, now));
+    }
+    assert_eq!(Vec::from_iter(log.in_order().map(|id| id.counter)), [1, 2, 3, 4]);
+}
+
+#[test]
 fn future_timestamps_sort_the_same_regardless_of_arrival_time() {
     let (hour, now) = (3_600_000, 1_800_000_000_000);
     let directory = directory(&[1, 2]);
@@ -136,7 +149,7 @@ fn future_timestamps_sort_the_same_regardless_of_arrival_time() {
     // The entries arrive at different times: at once, just as the first future timestamp becomes plausible, and after
     // that.
     let expected = [first.id, buy.id, again.id, next.id];
-    let later = [first.id, again.id, next.id, buy.id];
+    let later = [first.id, next.id, buy.id, again.id];
     for came in [now + hour, now + 13 * hour, now + 14 * hour, now + 20 * hour] {
         let mut disk = Memory::default();
         let mut log = open_log(9, &disk);

@@ -217,7 +217,7 @@ impl Play<'_> {
         self.model.posts.push(Post {
             device,
             to,
-            at_ms: match is_informed || holder.clock_ahead_ms.abs() <= SKEW_MS_MAX {
+            at_ms: match is_informed || holder.clock_ahead_ms >= -SKEW_MS_MAX {
                 true => self.world.now_ms().saturating_add_signed(holder.clock_ahead_ms.clamp(-SKEW_MS_MAX, 0)),
                 false => 0,
             },
