@@ -77,7 +77,10 @@ pub(super) async fn run(context: &Context, args: DownloadsArgs) -> Result<(), Ap
                         print::plural(deleted.removed, "file", "files")
                     );
                     if deleted.spared > 0 {
-                        say!("Left alone: {} that you moved, changed or had before.", deleted.spared);
+                        say!(
+                            "Left alone: {} that you moved, changed or had before, or that another download has.",
+                            deleted.spared
+                        );
                     }
                 }),
                 other => return Err(unexpected_reply_error(&other)),

@@ -91,15 +91,26 @@ impl PoolDaemon {
             return Ok(());
         }
         let resolved = paths.iter().filter_map(|path| rockpool_os::name::canonicalize(path).ok());
-        let paths = Vec::from_iter(resolved.map(|path| path.to_string_lossy().into_owned()));
-        for following in self.pending_offers.values_mut().filter_map(|it| it.following.as_mut()) {
-            following.end_if_among(&paths);
-        }
-        for path in self.open.begin_sending(&paths, caller)? {
-            let text = format!("your earlier offer of {} is no longer followed", sanitize_path(path.as_bytes()));
+        for text in self.end_followings(resolved, caller)? {
             caller.event(Event::Warning { text });
         }
         Ok(())
+    }
+
+    /// Ends all following of these resolved paths, and returns the warnings for the user.
+    pub(super) fn end_followings(
+        &mut self,
+        paths: impl Iterator<Item = PathBuf>,
+        caller: &Caller,
+    ) -> Result<Vec<String>, ApiError> {
+        let paths = Vec::from_iter(paths.map(|path| path.to_string_lossy().into_owned()));
+        for following in self.pending_offers.values_mut().filter_map(|it| it.following.as_mut()) {
+            following.end_if_among(&paths);
+        }
+        let ended = self.open.begin_sending(&paths, caller)?.into_iter();
+        Ok(ended
+            .map(|path| format!("your earlier offer of {} is no longer followed", sanitize_path(path.as_bytes())))
+            .collect())
     }
 
     pub(super) fn on_offer_hashed(&mut self, prepared: offers::HashedOffer) {

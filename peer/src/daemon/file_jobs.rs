@@ -86,6 +86,19 @@ pub(super) fn run(
     Ok(JobOutput::Plain(outcome))
 }
 
+/// Returns the resolved paths at or below which a download may write or replace files.
+pub(super) fn written_paths(manifest: &Manifest, record: &DownloadRecord, earlier: &[EarlierDownload]) -> Vec<PathBuf> {
+    let folder = record.destination.folder.join(record.placement.subfolder.clone().unwrap_or_default());
+    let resolved = rockpool_os::name::canonicalize(&folder).unwrap_or_else(|_| folder.clone());
+    let new =
+        manifest.top_level_items().map(|inside| resolved.join(&*String::from_utf8_lossy(inside[0].path[0].as_bytes())));
+    let old = replaced(earlier)
+        .flat_map(|(old, _)| decode_locations(&old.placement))
+        .filter(|it| it.seen.is_some())
+        .map(|it| it.path());
+    new.chain(old.map(|path| resolved.join(path.strip_prefix(&folder).unwrap_or(&path)))).collect()
+}
+
 pub(super) fn disk_error(error: DiskError) -> ApiError {
     let code = match &error {
         DiskError::InTheWay { .. } => ErrorCode::Invalid,

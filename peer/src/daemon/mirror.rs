@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use rockpool_device::pool::Caller;
 use rockpool_device::pool::transfers::parse_root;
-use rockpool_peer_core::Root;
+use rockpool_peer_core::{Command, Root};
 
+use super::LoopEvent;
 use super::pool_daemon::PoolDaemon;
+use crate::files::Source;
 
 /// Returns the content that a subfolder of the mirror is named after.
 fn root_of(folder: &Path) -> Option<Root> {
@@ -18,6 +22,28 @@ impl PoolDaemon {
     pub(super) fn update_mirror(&mut self) {
         self.remove_unused_mirror_folders();
         self.downloads.update_mirror(&mut self.open);
+    }
+
+    /// Looks for changes to the user's downloads that the mirror relies on.
+    pub(super) fn check_stand_ins(&self) {
+        let roots = self.downloads.standing_in_for_mirror(&self.open).into_iter();
+        let sources = Vec::from_iter(roots.filter_map(|root| Some((root, self.storage.sources.get(root)?))));
+        let loop_events = self.loop_events.clone();
+        self.storage.workers.quick(move || {
+            for (root, source) in sources.into_iter().filter(|(_, source)| !source.is_unchanged()) {
+                let _ = loop_events.blocking_send(LoopEvent::StandInChanged(root, source));
+            }
+        });
+    }
+
+    pub(super) fn on_stand_in_changed(&mut self, root: Root, source: &Arc<Source>) {
+        if self.storage.sources.is_served_from(root, source)
+            && self.downloads.manager().is_idle(root)
+            && self.storage.own_offers.values().all(|own| own.root != root)
+        {
+            self.open.submit(Command::Unseed(root), Caller::nobody());
+            self.update_mirror();
+        }
     }
 
     /// Deletes the trash's copies of the offers that have been retracted or have expired since.
@@ -37,15 +63,16 @@ impl PoolDaemon {
         });
     }
 
-    /// Removes the subfolders that belong to no download, as after an eviction, a lost store, or a `get` into another
-    /// folder.
+    /// Removes the subfolders that belong to no download, as after an eviction or a lost store.
     fn remove_unused_mirror_folders(&mut self) {
         let folder = self.home.mirror_path(&self.pool.to_string());
         let mut kept = BTreeSet::new();
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let root = root_of(&entry.path());
             if root.is_some_and(|root| !self.downloads.uses_mirror_folder(&self.open, root)) {
-                let offer = root.and_then(|root| self.open.last_offer_of(root));
+                let offer = root.and_then(|root| {
+                    self.open.last_offer_of(root).or(self.downloads.manager().record(root).and_then(|it| it.offer))
+                });
                 self.trashed_offers.extend(offer.map(|offer| (offer, entry.path())));
                 let limit = self.home.mirror_limit(self.pool).ok().flatten().map_or(u64::MAX, u64::from);
                 let trash = self.home.trash();

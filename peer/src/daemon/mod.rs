@@ -171,6 +171,7 @@ enum LoopEvent {
     Hashed(Box<offers::HashedOffer>),
     /// The files of this device's offers have been checked.
     SourcesChecked(Vec<source_check::CheckedOffer>),
+    StandInChanged(Root, std::sync::Arc<crate::files::Source>),
     /// A range of this content could not be read.
     ReadFailed(Root, Ticket, rockpool_peer_core::ReadFailure),
     /// A downloaded range has been verified and written, or has failed.

@@ -67,6 +67,7 @@ impl PoolDaemon {
         self.open.end_retracted_followings();
         self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
         self.update_mirror();
+        self.check_stand_ins();
         self.erase_trashed_offers();
         self.storage.remove_unused_spools();
         self.downloads.drop_gone_callers(&self.open);
@@ -152,6 +153,7 @@ impl PoolDaemon {
                 self.open.path_found(id, LinkPath { way: way.name().to_owned(), over, address, why: way.why() });
             }
             LoopEvent::Hashed(prepared) => self.on_offer_hashed(*prepared),
+            LoopEvent::StandInChanged(root, source) => self.on_stand_in_changed(root, &source),
             LoopEvent::SourcesChecked(results) => self.on_sources_checked(results),
             LoopEvent::Written(root, ticket, result) => {
                 let result = result.inspect_err(|error| tracing::warn!(%error, "cannot write downloaded data"));

@@ -147,6 +147,10 @@ impl Sources {
         self.known.read().contains_key(&manifest_root)
     }
 
+    pub(crate) fn get(&self, manifest_root: Root) -> Option<Arc<Source>> {
+        self.known.read().get(&manifest_root).cloned()
+    }
+
     pub(crate) fn is_served_from(&self, manifest_root: Root, source: &Arc<Source>) -> bool {
         self.known.read().get(&manifest_root).is_some_and(|it| Arc::ptr_eq(it, source))
     }

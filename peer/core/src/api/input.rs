@@ -120,6 +120,9 @@ pub enum TransferCommand {
     LimitRates { upload: Option<NonZeroU64>, download: Option<NonZeroU64> },
     /// Set whether this device relays files for devices that cannot reach a seeder. It does at first.
     SetRelaying(bool),
+    /// Let the next download of this content begin without a seeder.
+    #[doc(hidden)]
+    ProvideManifest(std::sync::Arc<Manifest>),
     /// Set the modification times of served content: nanoseconds since 1970 UTC for each manifest item, 0 if unknown.
     SetFileTimes(Root, Vec<i64>),
     /// Announce served content again after its files were unreadable, so that waiting devices retry at once.

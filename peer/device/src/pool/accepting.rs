@@ -122,7 +122,11 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
     }
     // The mirror's download, or that of an earlier version, must end first, so that this one can build on it.
     let mut active = manager.records().filter(|(root, _)| !manager.is_idle(*root));
-    if active.any(|(root, old)| root == offer.root || offer_versions::is_earlier_version(peer, root, old, id)) {
+    // After its sender's restore, an earlier version may be open again with nobody to supply it.
+    let is_stalled = |root| peer.is_download_waiting(root) && open.offer_roots.values().any(|it| *it == root);
+    if active.any(|(root, old)| {
+        root == offer.root || (offer_versions::is_earlier_version(peer, root, old, id) && !is_stalled(root))
+    }) {
         return Decision::Wait;
     }
     let destination = Destination { folder: rule.to.clone(), ..Destination::default() };

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use n0_future::time::Instant;
 use rockpool_peer_core::downloads::{
-    Answer, Destination, DiskAction, DownloadManager, DownloadRecord, ManagerInput, ManagerOutput, Offer, Options,
-    Outcome, Request, RequestId, Status, Token, Watchers,
+    Answer, Destination, DiskAction, DownloadManager, DownloadRecord, FileJob, ManagerInput, ManagerOutput, Offer,
+    Options, Outcome, Request, RequestId, Status, Token, Watchers,
 };
 
 use rockpool_peer_core::{
-    CommandId, DownloadFailure, DownloadId, EntryId, FileOffer, Manifest, Now, Reply as CoreReply, Root, Time,
+    Command, CommandId, DownloadFailure, DownloadId, EntryId, FileOffer, Manifest, Now, Reply as CoreReply, Root, Time,
+    TransferCommand,
 };
 
 use super::accepting::{self, Decision};
@@ -20,7 +21,7 @@ use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
 use super::open::OpenPool;
 use super::transfers::{self, DownloadUpdate, ProgressTracker};
-use super::{download_views, file_lists, view};
+use super::{download_views, file_lists, shared_files, view};
 use crate::api::{
     Allowed, ApiError, DeletionSummary, DownloadView, ErrorCode, Event, ProgressView, RenamedView, Reply,
 };
@@ -196,19 +197,37 @@ impl Downloads {
     pub fn update_mirror(&mut self, open: &mut OpenPool) {
         let Some(mirror) = &mut open.mirror else { return };
         for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager) {
+            if let Request::Get { offer, .. } = &request
+                && let Some(manifest) = open.mirror.as_ref().and_then(|it| it.manifests.get(&offer.root)).cloned()
+            {
+                open.submit(Command::Transfer(TransferCommand::ProvideManifest(manifest)), Caller::nobody());
+            }
             self.request(open, Ok(request), Caller::nobody());
         }
     }
 
+    /// Returns the user's downloads that a mirror serves in place of its own.
+    #[doc(hidden)]
+    pub fn standing_in_for_mirror(&self, open: &OpenPool) -> BTreeSet<Root> {
+        let is_on = open.mirror.as_ref().is_some_and(|it| it.limit.is_some());
+        let served = open.offer_roots.values().copied().filter(|root| is_on && open.peer().serves_download(*root));
+        served.filter(|root| accepting::has_arrived(open, &self.manager, *root)).collect()
+    }
+
     /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
     pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
-        // The user's own download takes the record over. The copy stays until that has all the files.
+        // The user's own download takes the record over. The copy stays, since the user may change theirs.
         let record = self.manager.record(root);
+        let is_superseded_too_soon = || {
+            let offer = record.filter(|it| !it.whispered).and_then(|it| it.offer).or_else(|| open.last_offer_of(root));
+            let name = open.last_offer_of(root).and_then(|id| open.peer().log().offer(id)).map(|it| it.name.clone());
+            let copy = DownloadRecord { offer, name: name.unwrap_or_default(), ..DownloadRecord::default() };
+            super::mirror::must_wait_to_drop(open.peer(), root, &copy)
+        };
         let is_needed = |mirror: &Mirror| {
             mirror.limit.is_some()
                 && !mirror.evicted.contains(&root)
-                && record.is_none_or(|it| it.seedable().is_none())
-                && open.offer_roots.values().any(|it| *it == root)
+                && (open.offer_roots.values().any(|it| *it == root) || is_superseded_too_soon())
         };
         let is_mirrored = |mirror: &Mirror| record.is_some_and(|it| mirror.contains(it)) || is_needed(mirror);
         open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
@@ -552,7 +571,12 @@ impl Downloads {
                 && (!open.transfer_settings.accept.is_empty()
                     || open.mirror.as_ref().is_some_and(|mirror| mirror.limit.is_some()));
             match output {
-                ManagerOutput::Disk(action) => return Some(action),
+                ManagerOutput::Disk(mut action) => {
+                    if let DiskAction::Files { token, job: FileJob::Delete, record, .. } = &mut action {
+                        shared_files::spare_shared_files(&self.manager, token.root, record);
+                    }
+                    return Some(action);
+                }
                 ManagerOutput::Command(Some(token), command) => _ = self.commands.insert(open.ask(command), token),
                 ManagerOutput::Command(None, command) => open.submit(command, Caller::nobody()),
                 ManagerOutput::Peer(input) => open.input(input),

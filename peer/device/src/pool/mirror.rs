@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use rockpool_peer_core::downloads::{Destination, DownloadManager, DownloadRecord, Offer, RecordState, Request};
-use rockpool_peer_core::{EntryId, Kind, Peer, Root, Time};
+use rockpool_peer_core::{EntryId, Kind, Manifest, Peer, Root, Time};
 
 use super::mirror_plan::{Candidate, plan};
 use super::{offer_versions, view};
@@ -27,10 +28,12 @@ pub(super) struct Mirror {
     folder: PathBuf,
     pub(super) limit: Option<NonZeroU64>,
     retry_at: Time,
-    /// The open offers that have had to make room since the pool was opened.
+    /// The offers that have had to make room since the pool was opened.
     pub(super) evicted: BTreeSet<Root>,
     /// The offers that have a subfolder.
     pub(super) on_disk: BTreeSet<Root>,
+    /// Their manifests, with which the mirror takes a record back from the user while no seeder is online.
+    pub(super) manifests: BTreeMap<Root, Arc<Manifest>>,
     /// The numbers as of the last update.
     usage: MirrorView,
 }
@@ -43,6 +46,7 @@ impl Mirror {
             retry_at: Time::default(),
             evicted: BTreeSet::new(),
             on_disk: BTreeSet::new(),
+            manifests: BTreeMap::new(),
             usage: MirrorView::default(),
         }
     }
@@ -63,6 +67,11 @@ impl Mirror {
     /// Returns the requests that bring the downloads in line with the open offers and the limit.
     pub(super) fn update(&mut self, now: Time, peer: &Peer, manager: &DownloadManager<ApiError>) -> Vec<Request> {
         let records = Vec::from_iter(manager.records().filter(|(_, record)| self.contains(record)));
+        self.manifests.retain(|root, _| self.on_disk.contains(root));
+        self.manifests
+            .extend(self.on_disk.iter().filter_map(|root| Some((*root, manager.record(*root)?.manifest.clone()?))));
+        // The sizes of the copies whose records the user's downloads have taken over.
+        let mut held = BTreeMap::new();
         let offers = if self.limit.is_some() { peer.offers() } else { Vec::new() };
         let (mut candidates, mut by_root) = (Vec::new(), BTreeMap::new());
         let is_own = |root| offers.iter().any(|(id, it)| peer.serves_offer(*id) && it.manifest_root == root);
@@ -79,9 +88,17 @@ impl Mirror {
             };
             let is_users = record.is_some_and(|it| !(self.contains(it) || (manager.is_idle(root) && is_spent(it))));
             let is_wanted = !is_own(root) && !view::is_blocked(peer, id) && !peer.log().is_late(id);
-            if !is_users && (is_wanted || is_complete(root)) && peer.log().whisper_info(id).is_none() {
-                let bytes = disk_bytes(offer.size_bytes, offer.file_count);
-                let is_available = peer.present().contains(&id.device) || peer.seeders_in_reach(root) > 0;
+            let (bytes, is_public) =
+                (disk_bytes(offer.size_bytes, offer.file_count), peer.log().whisper_info(id).is_none());
+            if is_users && is_public && self.on_disk.contains(&root) && peer.serves_download(root) {
+                held.insert(root, bytes);
+                candidates.push(Candidate { root, bytes, is_available: true, is_complete: true });
+            }
+            if !is_users && (is_wanted || is_complete(root)) && is_public {
+                let is_at_hand = self.manifests.contains_key(&root)
+                    && !self.evicted.contains(&root)
+                    && record.is_none_or(|it| !self.contains(it));
+                let is_available = is_at_hand || peer.present().contains(&id.device) || peer.seeders_in_reach(root) > 0;
                 candidates.push(Candidate { root, bytes, is_available, is_complete: is_complete(root) });
                 by_root.entry(root).or_insert((id, offer));
             }
@@ -93,15 +110,10 @@ impl Mirror {
                 record.manifest.as_ref().map(|it| it.file_count()).or(offered).unwrap_or(0),
             )
         };
-        let held: BTreeMap<Root, u64> = records.iter().map(|&(root, record)| (root, size(root, record))).collect();
-        // An earlier version stays until its successor is here.
+        held.extend(records.iter().map(|&(root, record)| (root, size(root, record))));
+
         for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
-            let is_awaited = offer_versions::current_version(peer, root, record)
-                .is_some_and(|(_, new)| !peer.serves(new.manifest_root))
-                || offer_versions::has_unread_version(peer, root, record);
-            let is_merging = record.offer.is_some_and(|id| peer.log().ids_of_offer(id, root).is_empty());
-            // Without the cluster, a withdrawal may come from a device that is revoked already.
-            if is_awaited || is_merging || !peer.is_attached() {
+            if must_wait_to_drop(peer, root, record) {
                 candidates.push(Candidate { root, bytes: held[&root], is_available: false, is_complete: true });
             }
         }
@@ -129,8 +141,10 @@ impl Mirror {
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
 
         self.evicted.extend(&plan.evict);
-        self.evicted
-            .retain(|root| !plan.fetch.contains(root) && offers.iter().any(|(_, it)| it.manifest_root == *root));
+        self.evicted.retain(|root| {
+            !plan.fetch.contains(root)
+                && (self.on_disk.contains(root) || offers.iter().any(|(_, it)| it.manifest_root == *root))
+        });
 
         let finished = records.iter().filter(|(root, _)| is_complete(*root)).count();
         self.usage.used_bytes = held.values().fold(0, |sum, bytes| sum.saturating_add(*bytes));
@@ -143,7 +157,7 @@ impl Mirror {
         let gets = plan.fetch.into_iter().chain(restarts).filter_map(get);
         // The driver moves a retired download's files to the trash. What a person or retention has erased must not linger there.
         let evict = |root| {
-            let offer = manager.record(root).and_then(|record| record.offer);
+            let offer = manager.record(root).filter(|it| self.contains(it))?.offer;
             let is_also_anothers = |id: EntryId| {
                 offer_versions::all_offers(peer).any(|(other, it)| {
                     it.manifest_root == root
@@ -159,6 +173,16 @@ impl Mirror {
         };
         plan.evict.into_iter().filter_map(evict).chain(gets).collect()
     }
+}
+
+/// Returns whether a copy must stay although its offer may be closed, as until its successor is here.
+pub(super) fn must_wait_to_drop(peer: &Peer, root: Root, record: &DownloadRecord) -> bool {
+    let is_awaited = offer_versions::current_version(peer, root, record)
+        .is_some_and(|(_, new)| !peer.serves(new.manifest_root))
+        || offer_versions::has_unread_version(peer, root, record);
+    let is_merging = record.offer.is_some_and(|id| peer.log().ids_of_offer(id, root).is_empty());
+    // Without the cluster, a withdrawal may come from a device that is revoked already.
+    is_awaited || is_merging || !peer.is_attached()
 }
 
 /// Returns whether the offer of `root` that had this id was retracted or has expired, and was not sent again.

@@ -67,6 +67,7 @@ mod previews;
 mod recovery;
 mod recovery_watch;
 mod refusal;
+mod shared_files;
 mod stored;
 mod stored_pool;
 mod svg;

@@ -95,3 +95,38 @@ async fn mirrored_file_reaches_the_inbox_and_is_mirrored_again_when_edited() {
     wait_for_mirrored(&bob, 1).await;
     assert_eq!(list_files(&bob.folder().join("in")), ["doc=edited"]);
 }
+
+async fn wait_for_finished(device: &TestDevice, count: usize) {
+    wait_until(async || device.run(&["downloads"]).await.1.matches("finished").count() == count).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_a_download_leaves_the_files_that_another_shares() {
+    let hub = Hub::start().await;
+    let (ann, bob) = accepting_pair(&hub).await;
+    let first = send_text_file(&ann, "d/a", "1").await;
+    wait_for_finished(&bob, 1).await;
+    send_text_file(&ann, "d/b", "2").await;
+    wait_for_finished(&bob, 2).await;
+    bob.expect(&["downloads", "delete", &first, "--yes"], 0, &[]).await;
+    assert_eq!(list_files(&bob.folder().join("in")), ["d/a=1", "d/b=2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_keeps_its_copy_whatever_becomes_of_the_users() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    let offers = [send_text_file(&ann, "moved", "1").await, send_text_file(&ann, "deleted", "2").await];
+    wait_for_mirrored(&bob, 2).await;
+    ann.close().await;
+    for offer in &offers {
+        bob.expect(&["get", offer, "--to", "got", "--yes"], 0, &[]).await;
+    }
+    bob.close().await;
+    fs::remove_file(bob.folder().join("got/moved")).unwrap();
+    bob.reopen(&hub).await;
+    wait_for_mirrored(&bob, 1).await;
+    bob.expect(&["downloads", "delete", &offers[1], "--yes"], 0, &[]).await;
+    wait_for_mirrored(&bob, 2).await;
+}

@@ -303,6 +303,29 @@ fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving(
 }
 
 #[test]
+fn whisper_that_replaces_a_followed_file_ends_following() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_open, folder, bob) = (fixture.open_and_link()?, fixture.folder.path(), &fixture.bob);
+    bob.must(&["accept", "ann", "--to", path_as_utf8(&folder.join("in"))?])?;
+    let (original, copy) = (folder.join("doc"), folder.join("in/doc"));
+    let whisper = |text: &str| {
+        std::fs::write(&original, text)?;
+        fixture.ann.must(&["whisper", "bob", "--file", path_as_utf8(&original)?])?;
+        wait_until("the file", DEADLINE, || std::fs::read_to_string(&copy).ok().filter(|it| it == text))
+    };
+    let is_followed = || bob.must(&["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
+    whisper("draft")?;
+    wait_until("its end", DEADLINE, || {
+        bob.must(&["downloads"]).ok().filter(|it| it.to_string().contains(r#":"finished""#))
+    })?;
+    bob.must(&["send", "--follow", path_as_utf8(&copy)?])?;
+    assert!(is_followed()?);
+    whisper("a secret")?;
+    assert!(!is_followed()?);
+    Ok(())
+}
+
+#[test]
 fn whispering_a_changed_file_again_keeps_the_earlier_caption() -> Result<()> {
     let fixture = Fixture::new()?;
     let (_open, path) = (fixture.open_and_link()?, fixture.folder.path().join("notes"));

@@ -62,6 +62,8 @@ pub(super) struct Transfers {
     /// Content that the driver can serve, but whose offer the log lacks. Other devices may still return that entry, or
     /// it may be written again under another id.
     unclaimed: BTreeMap<Root, Arc<Manifest>>,
+    /// The manifests that the driver has provided for downloads that have not finished.
+    provided: BTreeMap<Root, Arc<Manifest>>,
     /// Our own offers whose entries were recovered from other devices.
     recovered: BTreeSet<EntryId>,
 }
@@ -232,6 +234,11 @@ impl Transfers {
                 }
             }
             TransferCommand::SetFileTimes(root, modified_ns) => self.store_file_times(root, 0, modified_ns),
+            TransferCommand::ProvideManifest(manifest) => {
+                let open = ctx.log.offers(ctx.sender.membership.directory());
+                self.provided.retain(|root, _| open.iter().any(|(_, it)| it.manifest_root == *root));
+                self.provided.insert(manifest.root(), manifest);
+            }
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
             TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
             TransferCommand::EndVersions(offer) => {
@@ -297,7 +304,14 @@ impl Transfers {
         journal: Option<DownloadJournal>,
     ) -> Result<DownloadId, Refusal> {
         let file_offer = find_offer(ctx, offer)?;
-        self.downloads.start(ctx, offer, file_offer, journal, self.seeding.public_manifest(file_offer.manifest_root))
+        let root = file_offer.manifest_root;
+        self.downloads.start(
+            ctx,
+            offer,
+            file_offer,
+            journal,
+            self.seeding.public_manifest(root).or(self.provided.get(&root)),
+        )
     }
 
     /// Advances the searches for seeders, and returns the devices that downloads want direct links to; `None` if that
@@ -345,7 +359,10 @@ impl Transfers {
         let mut completed = Vec::new();
         let has_acted = self.downloads.flush(ctx, &mut completed);
         // Announce seeding before leaving the swarm, so that other downloaders keep their requests to this device.
-        completed.into_iter().for_each(|manifest| self.seeding.seed_download(ctx, manifest));
+        for manifest in completed {
+            self.provided.remove(&manifest.root());
+            self.seeding.seed_download(ctx, manifest);
+        }
         let has_lost_routes = self.downloads.share(ctx);
         let Transfers { seeding, downloads, jobs, relaying, .. } = self;
         let has_relayed = relaying.flush(RelayContext { transfer: ctx, seeding, downloads, jobs });
