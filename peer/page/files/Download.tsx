@@ -54,8 +54,8 @@ export function Download(props: { of: ListedDownload }) {
       notify(
         tn(
           spared,
-          "Left alone: {count} file that you moved, changed or had before.",
-          "Left alone: {count} files that you moved, changed or had before.",
+          "Left alone: {count} file that you moved, changed or had before, or that another download has.",
+          "Left alone: {count} files that you moved, changed or had before, or that another download has.",
         ),
       );
   }
