@@ -152,7 +152,7 @@ pub(super) async fn wait_for_mailbox(home: &HomeFolder) {
     let began = Instant::now();
     while began.elapsed() < 2 * MAILBOX_WAIT {
         let is_connected = matches!(ask(home, Request::Status).await, Some(Reply::Status(it)) if it.cluster_connected);
-        if is_connected && undelivered(home).await == 0 {
+        if is_connected && !is_mailbox_busy(home).await && undelivered(home).await == 0 {
             return;
         }
         sleep(POLL_INTERVAL).await;

@@ -125,6 +125,11 @@ impl Group {
         self.mls.is_some()
     }
 
+    /// Returns whether this device, if it stopped now, might be unable to derive later keys. A proposed state is not stored.
+    pub(crate) fn may_miss_next_key(&self) -> bool {
+        self.mls.is_none() || self.proposed.is_some()
+    }
+
     pub(crate) fn is_forked(&self) -> bool {
         self.fork.is_some()
     }

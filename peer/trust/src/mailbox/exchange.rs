@@ -212,6 +212,8 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         if record.seen_ms.abs_diff(self.now_ms) >= SEEN_PRECISION_MS {
             record.seen_ms = self.now_ms;
         }
+        // A later time than its last rekey says that the device has listed its missing keys since.
+        record.seen_ms = record.seen_ms.max(self.ledger.leaf_refreshed_ms(caller).map_or(0, |ms| ms.saturating_add(1)));
         record.moderation = moderation::accept(self.ledger, caller, request.moderation);
         record.wanted_epochs.clone_from(&request.wanted_epochs);
         record.keys.retain(|key| !request.received_epochs.contains(&key.epoch));

@@ -12,6 +12,10 @@ use crate::ledger::Ledger;
 /// The size of a wrapped key, with room for another cipher suite.
 const WRAPPED_BYTES_MAX: usize = 128;
 
+/// The wanted epoch by which a device says that it may be unable to derive the next keys.
+#[doc(hidden)]
+pub const LATER_EPOCHS: u64 = u64::MAX;
+
 pub(super) type Records = BTreeMap<DeviceId, MailboxDeviceRecord>;
 
 /// Stores a key that both the caller and its recipient may have. The first copy stays until the recipient has fetched it.
@@ -34,8 +38,16 @@ pub(super) fn stored_for(device: DeviceId, record: &MailboxDeviceRecord) -> Vec<
     record.keys.iter().map(|key| to_wire(device, key.epoch, key.wrapped.clone())).collect()
 }
 
-/// Lists the keys that `caller` could store for `others`: those that they asked for, and, for a device outside the MLS
-/// group, those of the held entries. The latter lets a newcomer read at its first visit.
+/// Returns whether a device lacks no keys but those that it asked for. Its leaf in the ledger does not prove that: it lacks
+/// the keys from before it joined, and may have stopped before it learned that its commit was accepted.
+fn follows_group(ledger: &Ledger, device: DeviceId, record: &MailboxDeviceRecord) -> bool {
+    ledger.holders().contains(&device)
+        && ledger.leaf_refreshed_ms(device) < Some(record.seen_ms)
+        && !record.wanted_epochs.contains(&LATER_EPOCHS)
+}
+
+/// Lists the keys that `caller` could store for `others`: those that they asked for, and, for a device that may not follow
+/// the MLS group, those of the held entries. The latter lets it read at its next visit, when the authors may be gone.
 pub(super) fn wanted(records: &Records, ledger: &Ledger, caller: DeviceId, others: &[DeviceId]) -> Vec<MailboxKey> {
     let held = records.values().filter_map(|record| Some(record.chain.as_ref()?.oldest_epoch));
     let oldest = held.filter(|epoch| *epoch > 0).min().unwrap_or(u64::MAX);
@@ -43,12 +55,13 @@ pub(super) fn wanted(records: &Records, ledger: &Ledger, caller: DeviceId, other
     for device in others.iter().filter(|device| **device != caller) {
         let record = records.get(device).unwrap_or(&no_record);
         let mut epochs = record.wanted_epochs.clone();
-        if !ledger.holders().contains(device) {
+        if !follows_group(ledger, *device, record) {
             let unasked = ledger.key_checks().range(Epoch(oldest)..).rev().map(|(epoch, _)| epoch.0);
             epochs.extend(unasked.take(MAILBOX_KEYS_MAX).filter(|epoch| !record.wanted_epochs.contains(epoch)));
         }
         let is_open = |epoch: &u64| {
-            ledger.may_read(*device, Epoch(*epoch))
+            *epoch != LATER_EPOCHS
+                && ledger.may_read(*device, Epoch(*epoch))
                 && ledger.may_read(caller, Epoch(*epoch))
                 && record.keys.iter().all(|stored| stored.epoch != *epoch)
         };

@@ -17,4 +17,6 @@ mod store;
 mod unread;
 
 pub use exchange::{ExchangeOutcome, PoolMailbox, retract};
+#[doc(hidden)]
+pub use keys::LATER_EPOCHS;
 pub use store::{MailboxError, MailboxStore};

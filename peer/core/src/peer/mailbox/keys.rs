@@ -4,16 +4,18 @@ use bytes::Bytes;
 use rockpool_proto::limits::MAILBOX_KEYS_MAX;
 use rockpool_proto::meta::v1::MailboxKey;
 use rockpool_proto::{DeviceId, Epoch, PoolId};
+use rockpool_trust::mailbox::LATER_EPOCHS;
 
 use super::context::{MailboxContext, device_id};
 use crate::common::rng::Rng;
 
 /// Returns the newest epochs whose keys this device lacks and may have.
 pub(super) fn missing_epochs(ctx: &MailboxContext<'_>) -> Vec<u64> {
-    let Some(ledger) = ctx.membership.authority().ledger() else { return Vec::new() };
+    let Ok(state) = ctx.membership.authority().require() else { return Vec::new() };
+    let (ledger, later) = (state.ledger(), state.group().may_miss_next_key().then_some(LATER_EPOCHS));
     let is_missing = |epoch: &Epoch| !ctx.log.epoch_keys().contains_key(epoch) && ledger.may_read(ctx.local.id, *epoch);
     let missing = ledger.key_checks().keys().rev().copied().filter(is_missing);
-    missing.take(MAILBOX_KEYS_MAX).map(|epoch| epoch.0).collect()
+    later.into_iter().chain(missing.map(|epoch| epoch.0)).take(MAILBOX_KEYS_MAX).collect()
 }
 
 /// Wraps the wanted keys that this device has. The cluster's list is only a hint: the ledger decides who gets a key, and

@@ -312,17 +312,20 @@ impl Mailbox {
         let held = HeldRange { first, last, last_hash: reply.last_hash.clone(), wanted_from, wants_bodies };
         let has_moved = self.held.replace(held).is_none_or(|before| (before.first, before.last) != (first, last));
         let has_diverged = self.has_diverged(ctx);
-        // Entries beyond a gap are of no use to the device that lacks the gap.
-        self.delivered_counter = match wanted_from {
-            _ if has_diverged => 0,
-            0 => last.min(ctx.own_counter()),
-            _ => self.delivered_counter.min(last),
-        };
-        self.progress = Some(MailboxProgress {
-            first: first.max(reply.bodies_from),
-            last: self.delivered_counter,
-            fetched_counter: if has_diverged { 0 } else { reply.fetched_counter },
-        });
+        // A reader may lack the key of what was just stored, until the next call has left it.
+        if has_diverged || self.wrapped_keys.is_empty() {
+            // Entries beyond a gap are of no use to the device that lacks the gap.
+            self.delivered_counter = match wanted_from {
+                _ if has_diverged => 0,
+                0 => last.min(ctx.own_counter()),
+                _ => self.delivered_counter.min(last),
+            };
+            self.progress = Some(MailboxProgress {
+                first: first.max(reply.bodies_from),
+                last: self.delivered_counter,
+                fetched_counter: if has_diverged { 0 } else { reply.fetched_counter },
+            });
+        }
         if has_diverged {
             self.report(ctx, Some(MailboxNotice::Diverged));
         } else if reply.status() == MailboxStatus::Full {

@@ -458,3 +458,38 @@ fn full_cluster_is_reported_once_and_entries_are_still_fetched() {
     assert_eq!(visit(&mut world, BOB, []), ["one"]);
     assert_eq!(notices(&world, BOB), [MailboxNotice::On, MailboxNotice::ClusterFull]);
 }
+
+/// Lets Bob stay until the mailbox confirms his first entry, and no moment longer.
+fn bob_deposits_and_stops(world: &mut World) {
+    world.nodes[BOB].seed += 16;
+    world.start(BOB);
+    world.run_until(SETTLE_US, |world| world.peer(BOB).mailbox_counter() > 0);
+    world.kill(BOB);
+}
+
+#[test]
+fn confirmed_message_is_readable_by_a_device_that_joined_the_group_before_the_mailbox_was_on() {
+    let mut world = World::with_ledger(70, &[1, 2, 3]);
+    visit(&mut world, BOB, [say("bye")]);
+    visit(&mut world, CAT, []);
+    visit(&mut world, ANN, [Command::Act(Action::set_mailbox(true))]);
+    bob_deposits_and_stops(&mut world);
+    assert_eq!(visit(&mut world, CAT, []), ["bye"]);
+}
+
+#[test]
+fn confirmed_message_is_readable_whenever_the_readers_first_visit_was_cut_short() {
+    for stay_ms in (0..400).step_by(10) {
+        let mut world = pool_with_mailbox(&[1, 2, 3]);
+        world.start(CAT);
+        world.run_for(stay_ms * 1_000);
+        world.kill(CAT);
+        start(&mut world, BOB);
+        world.submit_command(BOB, say("bye"));
+        world.run_until(SETTLE_US, |world| world.peer(BOB).mailbox_counter() > 0);
+        world.stop_cluster();
+        world.kill(BOB);
+        world.start_cluster();
+        assert_eq!(visit(&mut world, CAT, []), ["bye"], "after {stay_ms} ms");
+    }
+}
