@@ -497,6 +497,8 @@ fn start_logging(verbose: u8) {
     let filter = tracing_subscriber::EnvFilter::try_from_env("ROCKPOOL_LOG")
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(level));
     tracing_subscriber::fmt()
+        // Reporting that the log cannot be written would panic, since that goes to the same full disk.
+        .log_internal_errors(false)
         .with_env_filter(filter)
         .with_writer(|| output_redirect::Log)
         .with_ansi(std::io::stderr().is_terminal())

@@ -1,6 +1,9 @@
 //! End-to-end tests of failures that users can meet: cluster outages, killed processes, full disks, and invalid invites
 //! and sessions. No sent or received data may be lost, and each error must explain its cause.
 
+mod access;
+mod following;
+
 use anyhow::{Context, Result};
 use rockpool_e2e::device::Outcome;
 use rockpool_e2e::{Cluster, Device, OpenPool, SmallDisk, files, wait_until};
@@ -242,102 +245,6 @@ fn download_resumes_after_sender_is_killed() -> Result<()> {
 }
 
 #[test]
-fn followed_file_modified_during_transfer_arrives_as_its_new_version() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let (_at_ann, mut at_bob) = fixture.open_and_link()?;
-    let offer = fixture.offer_generated_file("draft", 256 << 20, &mut at_bob)?;
-    fixture.ann.must(&["send", "--follow", &fixture.folder.path().join("draft").to_string_lossy()])?;
-    let to = fixture.folder.path().join("to");
-    let mut get = RunningDownload::start(&fixture.bob, &offer, &to)?;
-    get.wait_until_received(16 << 20)?;
-    files::generate(&fixture.folder.path().join("draft"), 256 << 20, 99)?;
-    let (code, last) = get.finish()?;
-    assert_eq!(code, Some(0), "{last}");
-    at_bob.wait_for("its withdrawal", DEADLINE, |event| event["event"] == "withdrawn" && event["offer"] == *offer)?;
-    assert!(std::fs::read(to.join("draft"))? == std::fs::read(fixture.folder.path().join("draft"))?);
-    assert_eq!(std::fs::read_dir(&to)?.count(), 1);
-    Ok(())
-}
-
-#[test]
-fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let (bob, path) = (&fixture.bob, fixture.folder.path().join("notes"));
-    let (notes, phone) =
-        (path_as_utf8(&path)?, Device::new(fixture.folder.path(), "phone", &fixture.cluster.address()?)?);
-    phone.link(bob)?;
-    bob.must(&["pool", "create", "work"])?;
-    let in_pool = |pool: &str, words: &[&str]| -> Result<Value> {
-        let mut open = bob.open(pool)?;
-        let answer = bob.must(words);
-        open.process.terminate(DEADLINE)?;
-        answer
-    };
-    let is_followed = || in_pool(POOL, &["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
-    std::fs::write(&path, "one")?;
-    in_pool(POOL, &["send", "--follow", notes])?;
-    assert!(is_followed()?);
-    in_pool("work", &["send", notes])?;
-    assert!(!is_followed()?);
-
-    in_pool(POOL, &["send", "--follow", notes])?;
-    phone.must(&["pool", "leave", POOL])?;
-    phone.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
-    wait_until("the end of following", DEADLINE, || is_followed().ok().filter(|it| !it))?;
-
-    let (mut at_bob, mut at_phone) = (bob.open(POOL)?, phone.open(POOL)?);
-    std::fs::write(&path, "one, two")?;
-    let offer = bob.must(&["send", "--follow", notes])?;
-    at_phone.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["id"] == offer["id"])?;
-    at_bob.process.terminate(DEADLINE)?;
-    phone.must(&["withdraw", offer["id"].as_str().context("an id")?])?;
-    at_phone.process.terminate(DEADLINE)?;
-    let mut at_bob = bob.open(POOL)?;
-    std::fs::write(&path, "one, two, three")?;
-    let next = at_bob.wait_for("a version", DEADLINE, |event| event["event"] == "offer" && event["bytes"] == 15)?;
-    let _at_phone = phone.open(POOL)?;
-    at_bob.wait_for("its withdrawal", DEADLINE, |event| {
-        event["event"] == "withdrawn" && event["offer"] == next.1["id"]
-    })?;
-    Ok(())
-}
-
-#[test]
-fn whisper_that_replaces_a_followed_file_ends_following() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let (_open, folder, bob) = (fixture.open_and_link()?, fixture.folder.path(), &fixture.bob);
-    bob.must(&["accept", "ann", "--to", path_as_utf8(&folder.join("in"))?])?;
-    let (original, copy) = (folder.join("doc"), folder.join("in/doc"));
-    let whisper = |text: &str| {
-        std::fs::write(&original, text)?;
-        fixture.ann.must(&["whisper", "bob", "--file", path_as_utf8(&original)?])?;
-        wait_until("the file", DEADLINE, || std::fs::read_to_string(&copy).ok().filter(|it| it == text))
-    };
-    let is_followed = || bob.must(&["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
-    whisper("draft")?;
-    wait_until("its end", DEADLINE, || {
-        bob.must(&["downloads"]).ok().filter(|it| it.to_string().contains(r#":"finished""#))
-    })?;
-    bob.must(&["send", "--follow", path_as_utf8(&copy)?])?;
-    assert!(is_followed()?);
-    whisper("a secret")?;
-    assert!(!is_followed()?);
-    Ok(())
-}
-
-#[test]
-fn whispering_a_changed_file_again_keeps_the_earlier_caption() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let (_open, path) = (fixture.open_and_link()?, fixture.folder.path().join("notes"));
-    for text in ["hello", "once more"] {
-        std::fs::write(&path, text)?;
-        fixture.ann.must(&["whisper", "bob", "--file", path_as_utf8(&path)?, "--caption", text])?;
-    }
-    assert!(fixture.ann.run(&["offers"])?.stdout.contains("hello"));
-    Ok(())
-}
-
-#[test]
 fn download_reports_full_disk_and_succeeds_once_space_is_freed() -> Result<()> {
     let mut fixture = Fixture::new()?;
     let mut disk = SmallDisk::new(&fixture.folder.path().join("small"), 32 << 20, 16 << 20)?;
@@ -406,6 +313,15 @@ fn sending_message_reports_full_disk_under_home() -> Result<()> {
         .find(|outcome| !matches!(outcome, Ok(said) if said.code == Some(0)));
     assert_refused(refused.context("the disk is full at some time")?, 6, "nothing can be kept any more");
     assert_eq!(at_phone.process.wait(DEADLINE)?.code(), Some(6));
+    Ok(())
+}
+
+#[test]
+fn log_that_cannot_be_written_ends_nothing() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let mut command = fixture.ann.command(&["pool", "ls"])?;
+    command.env("ROCKPOOL_LOG", "trace").stderr(std::fs::OpenOptions::new().write(true).open("/dev/full")?);
+    assert_eq!(command.output()?.status.code(), Some(0));
     Ok(())
 }
 
@@ -493,120 +409,6 @@ fn rejects_non_utf8_paths_with_clear_error() -> Result<()> {
 }
 
 #[test]
-fn rejects_used_expired_and_forged_invites() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let eve = Device::new(fixture.folder.path(), "eve-phone", &fixture.cluster.address()?)?;
-    eve.sign_up("eve", "Eve", PASSWORD)?;
-    let join = |invite: &str| eve.run_with(&["pool", "join", "-"], invite);
-
-    let used = fixture.invite(&[])?;
-    let cid = Device::new(fixture.folder.path(), "cid-phone", &fixture.cluster.address()?)?;
-    cid.sign_up("cid", "Cid", PASSWORD)?;
-    cid.must_with(&["pool", "join", "-"], &used)?;
-    assert_refused(join(&used), 3, "not known, or has been used up");
-
-    let invite = fixture.ann.must(&["pool", "invite", POOL, "--ttl", "1s"])?;
-    let expires_us = u128::from(invite["expires_at_us"].as_u64().context("an expiry")?);
-    wait_until("its expiry", DEADLINE, || {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).ok()?;
-        (now.as_micros() > expires_us).then_some(())
-    })?;
-    assert_refused(join(invite["invite"].as_str().context("an invite")?), 2, "This invite has expired");
-
-    let good = fixture.invite(&[])?;
-    // Corrupts a character near the end of the invite, which is part of its secret.
-    let at = good.len() - 6;
-    let other = if &good[at..=at] == "A" { "B" } else { "A" };
-    assert_refused(join(&format!("{}{other}{}", &good[..at], &good[at + 1..])), 2, "cut off or changed");
-    let mut invented = Invite::parse(&good)?;
-    invented.ticket[31] ^= 1;
-    assert_refused(join(&invented.link()), 3, "not known, or has been used up");
-    assert_eq!(join("rockpool://rubbish")?.code, Some(2));
-    assert_eq!(eve.must(&["pool", "ls"])?.as_array().map(Vec::len), Some(0));
-    eve.must_with(&["pool", "join", "-"], &good)?;
-    Ok(())
-}
-
-#[test]
-fn revoked_device_is_disconnected_within_a_second_and_its_keys_are_rejected() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let (mut at_ann, mut at_bob) = fixture.open_and_link()?;
-    let phone = Device::new(fixture.folder.path(), "ann-phone", &fixture.cluster.address()?)?;
-    phone.link(&fixture.ann)?;
-    let is_new = |event: &Value| {
-        event["event"] == "warning" && event["text"].as_str().is_some_and(|text| text.contains("new device, ann-phone"))
-    };
-    at_ann.wait_for("the news of a new device", DEADLINE, is_new)?;
-    let mut at_phone = phone.open(POOL)?;
-    at_phone.wait_linked("bob-desktop")?;
-    at_bob.wait_linked("ann-phone")?;
-    // A thief copies the phone's keys and session.
-    let thief = Device { home: fixture.folder.path().join("thief"), ..phone.clone() };
-    std::fs::DirBuilder::new().mode(0o700).create(&thief.home)?;
-    for name in ["device.key", "session.json", "server.json", "pools.json"] {
-        std::fs::copy(phone.home.join(name), thief.home.join(name))?;
-    }
-    thief.must(&["whoami"])?;
-
-    fixture.ann.must(&["device", "revoke", "ann-phone"])?;
-    let revoked = Instant::now();
-    let closed = |event: &Value| event["event"] == "closed" && event["reason"] == "revoked";
-    let (cut, _) = at_phone.wait_for("its end", DEADLINE, closed)?;
-    assert!(cut.saturating_duration_since(revoked) < Duration::from_secs(1), "{:?}", cut - revoked);
-    assert_eq!(at_phone.process.wait(DEADLINE)?.code(), Some(4));
-    let unlinked = |event: &Value| event["event"] == "unlinked" && event["device"] == "ann-phone";
-    at_bob.wait_for("the end of the link", DEADLINE, unlinked)?;
-
-    assert_refused(thief.run(&["whoami"]), 4, "revoked");
-    assert_refused(thief.run(&["open", POOL]), 4, "revoked");
-    let words = ["login", "ann", "--device", "ann-phone", "--password-file", "-"];
-    assert_refused(thief.run_with(&words, &format!("{PASSWORD}\n")), 4, "revoked");
-    // The other devices keep working.
-    fixture.ann.must(&["say", "the phone is gone"])?;
-    at_bob.wait_message("the phone is gone")?;
-    Ok(())
-}
-
-#[test]
-fn removed_member_is_disconnected_within_two_seconds_and_cannot_rejoin() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let (mut at_ann, mut at_bob) = fixture.open_and_link()?;
-    let cid = Device::new(fixture.folder.path(), "cid-phone", &fixture.cluster.address()?)?;
-    cid.sign_up("cid", "Cid", PASSWORD)?;
-    cid.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
-    let mut at_cid = cid.open(POOL)?;
-    at_cid.wait_linked("bob-desktop")?;
-    at_bob.wait_linked("cid-phone")?;
-    let back_door = fixture.bob.must(&["pool", "invite", POOL, "--uses", "1000", "--ttl", "30d"])?;
-    let back_door = back_door["invite"].as_str().context("an invite")?.to_owned();
-
-    assert_refused(fixture.bob.run(&["pool", "remove", POOL, "ann", "--yes"]), 4, "whose role is above theirs");
-    assert_refused(fixture.ann.run(&["pool", "remove", POOL, "bob"]), 2, "--yes");
-    assert_refused(fixture.ann.run(&["pool", "leave", POOL]), 2, "Make somebody else an owner");
-    fixture.ann.must(&["pool", "remove", POOL, "Bob", "--yes"])?;
-    let removed = Instant::now();
-    let unlinked = |event: &Value| event["event"] == "unlinked" && event["device"] == "bob-desktop";
-    for at in [&mut at_ann, &mut at_cid] {
-        let (cut, _) = at.wait_for("the end of the link", DEADLINE, unlinked)?;
-        assert!(cut.saturating_duration_since(removed) < Duration::from_secs(2), "{:?}", cut - removed);
-    }
-    at_bob.wait_for("his end", DEADLINE, |event| event["event"] == "closed" && event["reason"] == "left")?;
-    assert_eq!(at_bob.process.wait(DEADLINE)?.code(), Some(4));
-    assert_refused(fixture.bob.run_with(&["pool", "join", "-"], &back_door), 3, "not known, or has been used up");
-    assert_refused(fixture.bob.run(&["open", POOL]), 3, "no pool of yours");
-    assert_eq!(fixture.ann.must(&["pool", "invites", POOL])?, Value::Array(Vec::new()));
-    fixture.ann.must(&["say", "where were we"])?;
-    at_cid.wait_message("where were we")?;
-
-    // The owner transfers ownership and leaves.
-    fixture.ann.must(&["pool", "role", POOL, "cid", "owner"])?;
-    fixture.ann.must(&["pool", "leave", POOL])?;
-    let shown = cid.must(&["pool", "show", POOL])?;
-    assert_eq!((&shown["role"], shown["members"].as_array().map(Vec::len)), (&Value::from("owner"), Some(1)));
-    Ok(())
-}
-
-#[test]
 fn messages_follow_pool_and_device_retention_settings() -> Result<()> {
     let fixture = Fixture::new()?;
     let (mut at_ann, mut at_bob) = fixture.open_and_link()?;
@@ -655,20 +457,6 @@ fn messages_follow_pool_and_device_retention_settings() -> Result<()> {
 }
 
 #[test]
-fn copied_session_is_rejected_after_logout() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let thief = Device { home: fixture.folder.path().join("thief"), ..fixture.ann.clone() };
-    std::fs::DirBuilder::new().mode(0o700).create(&thief.home)?;
-    for name in ["device.key", "session.json", "server.json"] {
-        std::fs::copy(fixture.ann.home.join(name), thief.home.join(name))?;
-    }
-    fixture.ann.must(&["logout"])?;
-    assert_refused(thief.run(&["whoami"]), 4, "session was ended");
-    assert_refused(thief.run(&["pool", "ls"]), 4, "session was ended");
-    Ok(())
-}
-
-#[test]
 fn unusual_file_names_are_offered_but_symlinks_are_not() -> Result<()> {
     let fixture = Fixture::new()?;
     let _at_ann = fixture.ann.open(POOL)?;
@@ -705,34 +493,6 @@ fn unusual_file_names_are_offered_but_symlinks_are_not() -> Result<()> {
         fixture.ann.run(&["send", path_as_utf8(&links.join("passwd"))?]),
         2,
         "a symbolic link (links are not followed) cannot be offered",
-    );
-    Ok(())
-}
-
-#[test]
-fn password_change_ends_other_sessions_and_account_can_be_deleted() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let thief = Device::new(fixture.folder.path(), "elsewhere", &fixture.cluster.address()?)?;
-    thief.log_in("ann", PASSWORD)?;
-    let logins = fixture.ann.must(&["logins"])?;
-    let devices: Vec<_> = logins.as_array().context("a list")?.iter().map(|login| &login["device"]).collect();
-    assert_eq!(devices, ["elsewhere", "ann-laptop"]);
-
-    let passwords = format!("{PASSWORD}\nanother password\n");
-    let changed = fixture.ann.must_with(&["password", "--end-others"], &passwords)?;
-    assert_eq!(changed["ended_sessions"], 1);
-    assert_refused(thief.run(&["whoami"]), 4, "password was changed");
-    fixture.ann.must(&["whoami"])?;
-
-    let delete = ["account", "delete", "--password-file", "-"];
-    assert_refused(fixture.bob.run_with(&delete, "not the password\n"), 4, "password is wrong");
-    fixture.bob.must_with(&delete, &format!("{PASSWORD}\n"))?;
-    assert_eq!(fixture.bob.run(&["whoami"])?.code, Some(4));
-    assert_eq!(fixture.ann.must(&["pool", "ls"])?[0]["members"], 1);
-    assert_eq!(
-        fixture.ann.must(&["pool", "members", POOL])?.as_array().map(Vec::len),
-        Some(1),
-        "the deleted account is no longer a member"
     );
     Ok(())
 }

@@ -1,0 +1,99 @@
+//! Tests of what a changed file shares, and of what ends `send --follow`.
+
+use super::*;
+
+#[test]
+fn followed_file_modified_during_transfer_arrives_as_its_new_version() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_at_ann, mut at_bob) = fixture.open_and_link()?;
+    let offer = fixture.offer_generated_file("draft", 256 << 20, &mut at_bob)?;
+    fixture.ann.must(&["send", "--follow", &fixture.folder.path().join("draft").to_string_lossy()])?;
+    let to = fixture.folder.path().join("to");
+    let mut get = RunningDownload::start(&fixture.bob, &offer, &to)?;
+    get.wait_until_received(16 << 20)?;
+    files::generate(&fixture.folder.path().join("draft"), 256 << 20, 99)?;
+    let (code, last) = get.finish()?;
+    assert_eq!(code, Some(0), "{last}");
+    at_bob.wait_for("its withdrawal", DEADLINE, |event| event["event"] == "withdrawn" && event["offer"] == *offer)?;
+    assert!(std::fs::read(to.join("draft"))? == std::fs::read(fixture.folder.path().join("draft"))?);
+    assert_eq!(std::fs::read_dir(&to)?.count(), 1);
+    Ok(())
+}
+
+#[test]
+fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (bob, path) = (&fixture.bob, fixture.folder.path().join("notes"));
+    let (notes, phone) =
+        (path_as_utf8(&path)?, Device::new(fixture.folder.path(), "phone", &fixture.cluster.address()?)?);
+    phone.link(bob)?;
+    bob.must(&["pool", "create", "work"])?;
+    let in_pool = |pool: &str, words: &[&str]| -> Result<Value> {
+        let mut open = bob.open(pool)?;
+        let answer = bob.must(words);
+        open.process.terminate(DEADLINE)?;
+        answer
+    };
+    let is_followed = || in_pool(POOL, &["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
+    std::fs::write(&path, "one")?;
+    in_pool(POOL, &["send", "--follow", notes])?;
+    assert!(is_followed()?);
+    in_pool("work", &["send", notes])?;
+    assert!(!is_followed()?);
+
+    in_pool(POOL, &["send", "--follow", notes])?;
+    phone.must(&["pool", "leave", POOL])?;
+    phone.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
+    wait_until("the end of following", DEADLINE, || is_followed().ok().filter(|it| !it))?;
+
+    let (mut at_bob, mut at_phone) = (bob.open(POOL)?, phone.open(POOL)?);
+    std::fs::write(&path, "one, two")?;
+    let offer = bob.must(&["send", "--follow", notes])?;
+    at_phone.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["id"] == offer["id"])?;
+    at_bob.process.terminate(DEADLINE)?;
+    phone.must(&["withdraw", offer["id"].as_str().context("an id")?])?;
+    at_phone.process.terminate(DEADLINE)?;
+    let mut at_bob = bob.open(POOL)?;
+    std::fs::write(&path, "one, two, three")?;
+    let next = at_bob.wait_for("a version", DEADLINE, |event| event["event"] == "offer" && event["bytes"] == 15)?;
+    let _at_phone = phone.open(POOL)?;
+    at_bob.wait_for("its withdrawal", DEADLINE, |event| {
+        event["event"] == "withdrawn" && event["offer"] == next.1["id"]
+    })?;
+    Ok(())
+}
+
+#[test]
+fn whisper_that_replaces_a_followed_file_ends_following() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_open, folder, bob) = (fixture.open_and_link()?, fixture.folder.path(), &fixture.bob);
+    bob.must(&["accept", "ann", "--to", path_as_utf8(&folder.join("in"))?])?;
+    let (original, copy) = (folder.join("doc"), folder.join("in/doc"));
+    let whisper = |text: &str| {
+        std::fs::write(&original, text)?;
+        fixture.ann.must(&["whisper", "bob", "--file", path_as_utf8(&original)?])?;
+        wait_until("the file", DEADLINE, || std::fs::read_to_string(&copy).ok().filter(|it| it == text))
+    };
+    let is_followed = || bob.must(&["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
+    whisper("draft")?;
+    wait_until("its end", DEADLINE, || {
+        bob.must(&["downloads"]).ok().filter(|it| it.to_string().contains(r#":"finished""#))
+    })?;
+    bob.must(&["send", "--follow", path_as_utf8(&copy)?])?;
+    assert!(is_followed()?);
+    whisper("a secret")?;
+    assert!(!is_followed()?);
+    Ok(())
+}
+
+#[test]
+fn whispering_a_changed_file_again_keeps_the_earlier_caption() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_open, path) = (fixture.open_and_link()?, fixture.folder.path().join("notes"));
+    for text in ["hello", "once more"] {
+        std::fs::write(&path, text)?;
+        fixture.ann.must(&["whisper", "bob", "--file", path_as_utf8(&path)?, "--caption", text])?;
+    }
+    assert!(fixture.ann.run(&["offers"])?.stdout.contains("hello"));
+    Ok(())
+}
