@@ -5,9 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rockpool_device::pool::Caller;
 use rockpool_device::pool::transfers::parse_root;
-use rockpool_peer_core::{Command, Root};
+use rockpool_peer_core::Root;
 
 use super::LoopEvent;
 use super::pool_daemon::PoolDaemon;
@@ -37,12 +36,9 @@ impl PoolDaemon {
     }
 
     pub(super) fn on_stand_in_changed(&mut self, root: Root, source: &Arc<Source>) {
-        if self.storage.sources.is_served_from(root, source)
-            && self.downloads.manager().is_idle(root)
-            && self.storage.own_offers.values().all(|own| own.root != root)
-        {
-            self.open.submit(Command::Unseed(root), Caller::nobody());
-            self.update_mirror();
+        let own_roots = self.storage.own_offers.values().map(|own| own.root);
+        if self.storage.sources.is_served_from(root, source) {
+            self.downloads.on_stand_in_changed(&mut self.open, root, own_roots);
         }
     }
 

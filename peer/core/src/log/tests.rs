@@ -118,6 +118,25 @@ fn any_order_of_arrival_gives_the_same_log() {
     }
 }
 
+#[test]
+fn entry_from_the_future_expires_with_its_authors_next_one() {
+    let (now, day) = (1_800_000_000_000, 86_400_000);
+    let mut log = open_log(9, &Memory::default());
+    log.set_retention(super::rules::RetentionScope::Pool, Some(crate::roster::Retention { since_ms: 0, keep_ms: day }));
+    let future = signed_entry(1, 1, None, now + 365 * day, text("hello"));
+    // The wall clock is corrected, but the hybrid one never goes back.
+    let time = HybridTime { counter: 1, ..future.header.time };
+    let header = Header { previous: Some(future.hash()), time, wall_ms: now, ..Header::default() };
+    let (id, next) = (future.id, StoredEntry::write(&keys(1), POOL, 2, header, text("again")));
+    for entry in [future, next] {
+        assert!(matches!(log.insert(&directory(&[1]), entry, now), InsertOutcome::Entries(_)));
+        log.delete_expired_bodies(now + day - 1);
+        assert!(log.has_body(id));
+    }
+    log.delete_expired_bodies(now + day + 1);
+    assert!(!log.has_body(id));
+}
+
 /// Messages from a device whose clock says 2099 must not stay at the end of everybody's history.
 #[test]
 fn entries_from_the_future_follow_their_authors_earlier_ones() {

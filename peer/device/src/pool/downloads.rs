@@ -214,6 +214,15 @@ impl Downloads {
         served.filter(|root| accepting::has_arrived(open, &self.manager, *root)).collect()
     }
 
+    /// Stops serving a changed download, so that the mirror fetches its own copy. Own offers are checked separately.
+    #[doc(hidden)]
+    pub fn on_stand_in_changed(&mut self, open: &mut OpenPool, root: Root, mut own_roots: impl Iterator<Item = Root>) {
+        if self.manager.is_idle(root) && own_roots.all(|own| own != root) {
+            open.submit(Command::Unseed(root), Caller::nobody());
+            self.update_mirror(open);
+        }
+    }
+
     /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
     pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
         // The user's own download takes the record over. The copy stays, since the user may change theirs.

@@ -130,3 +130,15 @@ async fn mirror_keeps_its_copy_whatever_becomes_of_the_users() {
     bob.expect(&["downloads", "delete", &offers[1], "--yes"], 0, &[]).await;
     wait_for_mirrored(&bob, 2).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_mirror_fetches_a_copy_when_the_users_is_edited() {
+    let hub = Hub::start().await;
+    let (ann, bob) = accepting_pair(&hub).await;
+    send_text_file(&ann, "doc", "1").await;
+    wait_for_finished(&bob, 1).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    write_files(bob.folder(), &[("in/doc", "edited")]);
+    wait_for_mirrored(&bob, 1).await;
+    assert_eq!(list_files(&bob.folder().join("in")), ["doc=edited"]);
+}
