@@ -133,11 +133,15 @@ impl PoolDaemon {
             let public =
                 self.storage.own_offers.iter().filter(|(id, _)| self.open.peer().log().whisper_info(**id).is_none());
             let mut equal = public.filter(|(id, own)| own.root == root && self.open.peer().serves_offer(**id));
-            existing = equal.find(|(_, own)| offers::top_paths(&own.manifest, &own.source) == paths).map(|(id, _)| *id);
+            existing =
+                equal.rfind(|(_, own)| offers::top_paths(&own.manifest, &own.source) == paths).map(|(id, _)| *id);
         }
         if let Some(id) = existing {
             if content.is_relocated || following.is_some() {
                 self.update_source(id, content.source);
+            } else {
+                let text = "this is on offer already, so nothing new was sent. To send it anew, withdraw it first";
+                caller.event(Event::Warning { text: text.into() });
             }
             if let Some(Err(error)) = following.map(|it| self.open.follow(id, it)) {
                 return caller.answer(Err(error));

@@ -148,11 +148,15 @@ pub fn offer_command(manifest: Manifest, to: Option<Recipient>) -> Command {
 }
 
 /// Returns this device's existing pool-wide offer of `root`, if any, to avoid a duplicate. Whispered offers are always
-/// repeated, since the recipient may have new devices.
+/// repeated, since the recipient may have new devices. So are those that a newer member may not read.
 pub fn offered_already(peer: &Peer, root: Root, to: Option<Recipient>) -> Option<EntryId> {
-    view::own_offers_of(peer, root)
-        .into_iter()
-        .find(|id| to.is_none() && peer.serves_offer(*id) && peer.log().whisper_info(*id).is_none())
+    let members = peer.directory().members().filter(|member| peer.directory().belongs(member.account));
+    let all_read_from_ms = members.map(|member| member.reads_from_ms).max().unwrap_or(0);
+    let is_for_all = |id| {
+        peer.log().whisper_info(id).is_none()
+            && peer.log().entry(id).is_some_and(|it| it.header.wall_ms >= all_read_from_ms)
+    };
+    view::own_offers_of(peer, root).into_iter().find(|id| to.is_none() && peer.serves_offer(*id) && is_for_all(*id))
 }
 
 /// Returns the view of the offer in a log entry.

@@ -97,3 +97,22 @@ fn whispering_a_changed_file_again_keeps_the_earlier_caption() -> Result<()> {
     assert!(fixture.ann.run(&["offers"])?.stdout.contains("hello"));
     Ok(())
 }
+
+#[test]
+fn sending_again_reaches_a_newcomer_or_says_that_nothing_was_sent() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (ann, path) = (&fixture.ann, fixture.folder.path().join("notes"));
+    ann.must(&["pool", "settings", POOL, "--history", "since-joining"])?;
+    std::fs::write(&path, "hello")?;
+    let (mut at_ann, send) = (ann.open(POOL)?, ["send", path_as_utf8(&path)?]);
+    ann.must(&send)?;
+    assert!(ann.run(&send)?.stdout.contains("on offer already"));
+
+    let cat = Device::new(fixture.folder.path(), "cat-phone", &fixture.cluster.address()?)?;
+    cat.sign_up("cat", "Cat", PASSWORD)?;
+    cat.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
+    let mut at_cat = cat.open(POOL)?;
+    at_ann.wait_linked("cat-phone")?;
+    ann.must(&send)?;
+    at_cat.wait_for("the offer", DEADLINE, |event| event["event"] == "offer").map(drop)
+}
