@@ -50,6 +50,8 @@ pub use transfer::manifest;
 
 pub use aliases::*;
 pub use api::call::{Call, CallError, CallId, CallReply};
+#[doc(hidden)]
+pub use api::delivery::LostCopies;
 pub use api::delivery::{Delivery, DeliveryState};
 pub use api::event::{Event, MailboxNotice, Warning};
 pub use api::input::{BoardCommand, Command, CommandId, Input, LiveCommand, TransferCommand, WhisperContent};

@@ -3,7 +3,7 @@
 import { type JSX, Show, createSignal } from "solid-js";
 import { useApp } from "../context";
 import { t } from "../i18n";
-import { strandingWarning } from "../shell/leaving";
+import { departureWarning } from "../shell/leaving";
 import { go } from "../shell/route";
 import { type Entered, Form } from "../ui/Form";
 import { Opens, Panel } from "../ui/Sheet";
@@ -14,7 +14,7 @@ const DOWNLOAD_START_MS = 60_000;
 
 function Stranded(): JSX.Element {
   const [warning, setWarning] = createSignal("");
-  void strandingWarning(useApp().device).then(setWarning);
+  void departureWarning(useApp().device).then(setWarning);
   return (
     <p>
       {warning()}{" "}

@@ -46,6 +46,7 @@ export function PoolDeletion(): JSX.Element {
           { pool: <bdi>{pool.status().pool}</bdi> },
         )}
       </p>
+      <p>{t("Messages and retractions that a member has not received yet will never arrive.")}</p>
       <Field label={t("Type the pool's name")} name="name" autocomplete="off" dir="auto" />
     </Form>
   );

@@ -6,7 +6,7 @@ import { useApp, usePool } from "../context";
 import { t } from "../i18n";
 import { ModerationSetting } from "../people/Ignoring";
 import { RANK, useRank } from "../people/roles";
-import { strandingWarning } from "../shell/leaving";
+import { departureWarning } from "../shell/leaving";
 import { go } from "../shell/route";
 import { Choice, type Entered, Form } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
@@ -79,7 +79,7 @@ export function Settings() {
 
   async function leave() {
     const question = t("Leave “{pool}” with all your devices?", { pool: pool.status().pool });
-    if (!(await confirm(`${await strandingWarning(device)} ${question}`.trim(), t("Leave")))) return;
+    if (!(await confirm(`${await departureWarning(device)} ${question}`, t("Leave")))) return;
     await attempt(device.ask("leave_pool", { pool: pool.id }).then(() => go("talk")));
     await refresh();
   }

@@ -29,3 +29,8 @@ export async function strandingWarning(device: Device): Promise<string> {
     ? t("Messages, retractions or withdrawals that are only on this device will not be delivered: {count}.", { count })
     : "";
 }
+
+/** Returns the warning before an act that takes all of the user's devices out of a pool. */
+export async function departureWarning(device: Device): Promise<string> {
+  return (await strandingWarning(device)) || t("Messages that only your own devices have will not be delivered.");
+}

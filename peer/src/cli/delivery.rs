@@ -147,6 +147,15 @@ pub(super) async fn undelivered_after_wait(home: &HomeFolder) -> usize {
     }
 }
 
+/// Gives the mailbox and the linked devices time to confirm what they can, and the open pool time to store that.
+pub(super) async fn wait_for_confirmations(home: &HomeFolder) {
+    let began = Instant::now();
+    while began.elapsed() < MAILBOX_WAIT && is_mailbox_busy(home).await {
+        sleep(POLL_INTERVAL).await;
+    }
+    sleep(RECEIPT_WAIT).await;
+}
+
 /// Gives a pool that has just opened time to reach the cluster and hand everything to its mailbox.
 pub(super) async fn wait_for_mailbox(home: &HomeFolder) {
     let began = Instant::now();

@@ -81,7 +81,7 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
         let Some(limit) = mirror.disk_bytes else { return say!("{name} is not mirrored") };
         say!("{name} is open, and mirrored in {}", print::format_path(&mirror.folder));
         let (used, limit) = (print::format_bytes(mirror.used_bytes), print::format_bytes(limit));
-        say!("offers  {} served, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);
+        say!("offers  {} kept, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);
     });
     Ok(())
 }

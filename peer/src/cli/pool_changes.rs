@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::confirm::confirm;
 use super::known_pools::{find_pool, id_bytes};
+use super::stranded::{self, Departure};
 use super::{Context, print};
 use crate::api::ApiError;
 use crate::client::Cluster;
@@ -29,9 +30,10 @@ pub(super) async fn delete(context: &Context, cluster: &Cluster, pool: &str, yes
     let (name, members) = (print::sanitize_line(&pool.name), print::plural(pool.members as usize, "member", "members"));
     let question =
         format!("Delete {name} for good, for its {} {members}? Their devices keep its history.", pool.members);
+    let stranded = stranded::deliver_or_warn(context, Departure::DeletePool(PoolId(id_bytes(&pool)?))).await;
     confirm(context, &question, yes)?;
     pool_changes::delete(cluster, PoolId(id_bytes(&pool)?), &print::warn).await?;
-    context.print(&json!({ "pool_id": pool.pool_id, "name": pool.name, "deleted": true }), |_| {
+    context.print(&stranded.add_to(json!({ "pool_id": pool.pool_id, "name": pool.name, "deleted": true })), |_| {
         say!("{name} is deleted. To erase its history from this device: rockpool pool erase {:.12}", pool.pool_id);
     });
     Ok(())

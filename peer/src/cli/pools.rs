@@ -261,7 +261,9 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
             let name = print::sanitize_line(&pool.name);
             let question = match pool.members {
                 1 => format!("Leave {name}? You are its only member, so nobody can invite you back."),
-                _ => format!("Leave {name} on all your devices? You need a new invite to come back."),
+                _ => format!(
+                    "Leave {name} on all your devices? What they have not sent stays unsent. You need a new invite to come back."
+                ),
             };
             let stranded = stranded::deliver_or_warn(context, Departure::Leave(PoolId(id_bytes(&pool)?))).await;
             // Scripts are not asked.

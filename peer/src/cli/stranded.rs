@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rockpool_device::operations::pools::ensure_trusted;
+use rockpool_peer_core::LostCopies;
 use rockpool_proto::PoolId;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -29,16 +30,22 @@ pub(super) enum Departure {
     LogOut,
     Revoke,
     DeleteAccount,
+    DeletePool(PoolId),
 }
 
 impl Departure {
     fn affects(self, pool: PoolId) -> bool {
-        !matches!(self, Departure::Leave(only)  if only != pool)
+        !matches!(self, Departure::Leave(only) | Departure::DeletePool(only) if only != pool)
     }
 
-    /// Erasing never goes online, so it cannot know whether the mailbox still holds anything.
-    fn loses_mailbox(self) -> bool {
-        matches!(self, Departure::DeleteAccount | Departure::Erase)
+    fn lost_copies(self) -> LostCopies {
+        use Departure::{DeleteAccount, DeletePool, Erase, Leave};
+        LostCopies {
+            // Erasing never goes online, so it cannot know whether the mailbox still holds anything.
+            in_mailbox: matches!(self, DeleteAccount | DeletePool(_) | Erase),
+            on_own_devices: matches!(self, DeleteAccount | DeletePool(_) | Leave(_)),
+            on_all_devices: matches!(self, DeletePool(_)),
+        }
     }
 
     fn consequence(self) -> &'static str {
@@ -48,6 +55,7 @@ impl Departure {
             Departure::LogOut => "cannot be delivered until you log in and open the pool again",
             Departure::Revoke => "cannot be delivered once this device is revoked",
             Departure::DeleteAccount => "cannot be delivered once the account is deleted",
+            Departure::DeletePool(_) => "cannot be delivered once the pool is deleted",
         }
     }
 }
@@ -86,7 +94,7 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
 /// Warns of what only this device may have, also of a pool that it has left.
 pub(super) async fn warn_before_erasing(context: &Context, id: PoolId, name: &str) -> Stranded {
     let (home, pool) = (&context.home, id.to_string());
-    let count = count_in_store(home, id, true).await.unwrap_or(0);
+    let count = count_in_store(home, id, Departure::Erase.lost_copies()).await.unwrap_or(0);
     warn(context, name, count, Departure::Erase);
     let trashed = home.trash().items().unwrap_or_default();
     let has_files = |folder: &PathBuf| {
@@ -103,11 +111,16 @@ pub(super) async fn warn_before_erasing(context: &Context, id: PoolId, name: &st
 
 fn warn(context: &Context, pool: &str, count: usize, departure: Departure) {
     if count > 0 && !context.json {
+        let (lost, messages) = (departure.lost_copies(), print::plural(count, "message", "messages"));
+        let what = match lost {
+            LostCopies { on_all_devices: true, .. } => format!("{count} {messages} may not have reached every member"),
+            LostCopies { on_own_devices: true, .. } => format!("{count} {messages} may have reached nobody else"),
+            LostCopies { in_mailbox: true, .. } => delivery::undelivered_text(count) + " or in the mailbox",
+            _ => delivery::undelivered_text(count),
+        };
         note!(
-            "Warning: in {}, {}{} {}, and {}",
+            "Warning: in {}, {what} {}, and {}",
             print::sanitize_line(pool),
-            delivery::undelivered_text(count),
-            if departure.loses_mailbox() { " or in the mailbox" } else { "" },
             delivery::ALSO_COUNTED,
             departure.consequence()
         );
@@ -124,24 +137,25 @@ async fn count_after_delivery(
     if !departure.affects(id) {
         return Ok(0);
     }
-    if open == Some(&pool.pool_id) {
-        let count = delivery::undelivered_after_wait(home).await;
-        if !departure.loses_mailbox() {
-            return Ok(count);
-        }
+    let (lost, is_open) = (departure.lost_copies(), open == Some(&pool.pool_id));
+    if is_open && !lost.on_own_devices {
+        return Ok(delivery::undelivered_after_wait(home).await);
     }
-    if count_in_store(home, id, true).await? == 0 {
+    if count_in_store(home, id, LostCopies { in_mailbox: true, ..lost }).await? == 0 {
         return Ok(0);
+    }
+    if is_open {
+        delivery::wait_for_confirmations(home).await;
     }
     // The mailbox may have been switched off while the pool was closed.
     let has_mailbox = Box::pin(visit_mailbox(home, pool, id, open.is_none())).await.unwrap_or(true);
-    count_in_store(home, id, departure.loses_mailbox() || !has_mailbox).await
+    count_in_store(home, id, LostCopies { in_mailbox: lost.in_mailbox || !has_mailbox, ..lost }).await
 }
 
-async fn count_in_store(home: &HomeFolder, id: PoolId, is_mailbox_lost: bool) -> Result<usize, ApiError> {
+async fn count_in_store(home: &HomeFolder, id: PoolId, lost: LostCopies) -> Result<usize, ApiError> {
     let snapshot = Snapshot::take(home, Some(id)).await?;
     let pool = snapshot.load(id)?;
-    Ok(pool.into_undelivered_count(is_mailbox_lost))
+    Ok(pool.into_undelivered_count(lost))
 }
 
 /// Returns whether a pool has a mailbox. If no pool is open, opens this one for one exchange with it.

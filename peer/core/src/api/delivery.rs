@@ -29,3 +29,13 @@ pub struct Delivery {
     /// The other devices that have the message.
     pub devices: Vec<(DeviceId, DeliveryState)>,
 }
+
+/// The copies of this device's entries that an act puts out of the members' reach, besides its own.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct LostCopies {
+    pub in_mailbox: bool,
+    pub on_own_devices: bool,
+    /// Nobody can pass anything on afterwards.
+    pub on_all_devices: bool,
+}

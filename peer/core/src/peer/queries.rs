@@ -111,6 +111,12 @@ impl Peer {
         self.delivery.undelivered_retractions(self.conversation(), self.mailbox.counter())
     }
 
+    /// Counts the messages and retractions that a member could no longer get once our account's copies and these are lost.
+    #[doc(hidden)]
+    pub fn stranded_count(&self, lost: crate::LostCopies) -> usize {
+        self.delivery.stranded_count(self.conversation(), lost)
+    }
+
     /// Makes the delivery queries disregard what the mailbox held when the pool was last open.
     #[doc(hidden)]
     pub fn disregard_mailbox(&mut self) {

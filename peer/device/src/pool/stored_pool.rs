@@ -61,11 +61,13 @@ impl StoredPool {
         Ok(StoredPool { machine })
     }
 
-    /// Counts the messages, retractions and withdrawals that no other device is known to have. Those in the mailbox
-    /// count only if it is about to lose them.
+    /// Counts the messages, retractions and withdrawals that would be out of reach without these copies.
     #[doc(hidden)]
-    pub fn into_undelivered_count(mut self, is_mailbox_lost: bool) -> usize {
-        if is_mailbox_lost {
+    pub fn into_undelivered_count(mut self, lost: rockpool_peer_core::LostCopies) -> usize {
+        if lost.on_own_devices {
+            return self.peer().stranded_count(lost);
+        }
+        if lost.in_mailbox {
             self.machine.peer.disregard_mailbox();
         }
         super::delivery::undelivered_count(self.peer())

@@ -251,3 +251,44 @@ fn mailbox_that_was_switched_off_meanwhile_does_not_count_as_delivery() -> Resul
     assert_eq!(bob.must(&["pool", "erase", POOL, "--yes"])?["undelivered"], 1);
     Ok(())
 }
+
+/// Has `author` say something while only `reader` is online.
+fn say_to(author: &Device, reader: &Device) -> Result<()> {
+    let mut open = [author.open(POOL)?, reader.open(POOL)?];
+    let id = text(&author.must(&["say", "bye"])?["id"])?;
+    wait_until("the receipt", DEADLINE, || {
+        author.must(&["receipts", &id]).ok().filter(|it| it[0]["state"] != "local")
+    })?;
+    open.iter_mut().try_for_each(|it| it.process.terminate(DEADLINE).map(drop))
+}
+
+#[test]
+fn copies_that_depart_too_are_no_delivery() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, cat] = &fixture.people;
+    let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
+    phone.link(bob)?;
+    say_to(bob, ann)?;
+    say_to(bob, &phone)?;
+    assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], 1);
+
+    say_to(ann, cat)?;
+    ann.must(&["pool", "settings", POOL, "--mailbox", "on"])?;
+    fixture.visit(ann, &["bye", "bye"], &[&["say", "the end"]])?;
+    assert_eq!(ann.must(&["pool", "delete", POOL, "--yes"])?["undelivered"], 1);
+    Ok(())
+}
+
+#[test]
+fn copy_on_a_revoked_device_is_no_delivery() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let (bob, phone) = (&fixture.people[1], Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?);
+    phone.link(bob)?;
+    say_to(bob, &phone)?;
+    bob.must_with(&["device", "revoke", "phone", "--passwords-file", "-"], &format!("{PASSWORD}\nanother {PASSWORD}"))?;
+    let _open = bob.open(POOL)?;
+    let is_local = |history: &Value| history[0]["delivery"]["state"] == "local";
+    wait_until("the mark", DEADLINE, || bob.must(&["history"]).ok().filter(is_local))?;
+    assert_eq!(bob.must(&["close"])?["undelivered"], 1);
+    Ok(())
+}

@@ -54,6 +54,16 @@ impl Mailed {
         }
     }
 
+    /// Returns the last entry that the mailbox has delivered or can still deliver. It deletes what all have fetched.
+    pub(super) fn last_safe(&self, is_lost: bool, is_any_fetch_enough: bool) -> u64 {
+        let last = |ranges: &Ranges| ranges.counters().next_back().unwrap_or(0);
+        match (is_lost, is_any_fetch_enough) {
+            (false, _) => last(&self.held).max(last(&self.fetched)),
+            (true, true) => last(&self.fetched),
+            (true, false) => last(&self.fetched.without(&self.held)),
+        }
+    }
+
     /// Returns those of `counters` that are neither held nor fetched.
     pub(super) fn unmailed(&self, counters: &Ranges) -> Ranges {
         counters.without(&self.held).without(&self.fetched)

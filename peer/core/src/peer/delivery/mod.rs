@@ -28,7 +28,7 @@ use self::receipt::{RECEIPT_BYTES_MAX, Receipt, parties, send_receipts};
 use self::tracker::Tracker;
 use super::connections::{ConnectionContext, Connections};
 use super::conversation::Conversation;
-use crate::api::delivery::Delivery;
+use crate::api::delivery::{Delivery, LostCopies};
 use crate::api::event::Event;
 use crate::api::output::Refusal;
 use crate::common::local_device::LocalDevice;
@@ -80,6 +80,10 @@ impl DeliveryMarks {
 
     pub(super) fn undelivered_retractions(&self, conversation: Conversation<'_>, mailbox_counter: u64) -> Vec<EntryId> {
         self.tracker.undelivered_retractions(conversation, mailbox_counter)
+    }
+
+    pub(super) fn stranded_count(&self, conversation: Conversation<'_>, lost: LostCopies) -> usize {
+        self.tracker.stranded(conversation, lost).len()
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {

@@ -9,11 +9,12 @@ use super::mailed::{MailboxProgress, Mailed};
 use super::ranges::Ranges;
 use super::receipt::Receipt;
 use super::records;
-use crate::api::delivery::{Delivery, DeliveryState};
+use crate::api::delivery::{Delivery, DeliveryState, LostCopies};
 use crate::common::record::Record;
 use crate::entry::{EntryId, Kind, Recipient};
 use crate::log::MessageLog;
 use crate::peer::conversation::Conversation;
+use crate::roster::Member;
 
 /// The most entries whose change is reported in one event.
 const REPORTED_ENTRIES_MAX: usize = 200;
@@ -241,7 +242,8 @@ impl Tracker {
             _ if membership.is_own_account(device) => is_for_own_account,
             _ => to.is_none() || log.is_whispered_to(directory, id, device),
         };
-        let states = self.readers.iter().map(|(&device, reader)| {
+        let readers = self.readers.iter().filter(|(it, _)| is_recipient(**it) || !is_own_revoked(conversation, **it));
+        let states = readers.map(|(&device, reader)| {
             let state = reader.state_of(id.counter, to.is_some()).min(reader.state_of(latest, to.is_some()));
             (device, if is_recipient(device) { state } else { state.min(DeliveryState::Sent) })
         });
@@ -261,14 +263,14 @@ impl Tracker {
         let is_local = |id: &EntryId| {
             self.delivery(conversation, *id).is_some_and(|delivery| delivery.state == DeliveryState::Local)
         };
-        own_messages(log, self.unheld(log).counters()).into_iter().filter(is_local).collect()
+        own_messages(log, self.unheld(conversation).counters()).into_iter().filter(is_local).collect()
     }
 
     /// Returns the messages and file offers that others may have, while our retraction or withdrawal has not left this
     /// device. The mailbox has taken our entries up to `mailbox_counter`.
     pub(super) fn undelivered_retractions(&self, conversation: Conversation<'_>, mailbox_counter: u64) -> Vec<EntryId> {
         let log = conversation.log;
-        let unheld = self.unheld(log);
+        let unheld = self.unheld(conversation);
         // A chain is delivered in order, so whoever has a later entry also has the retraction.
         let newest_first = (mailbox_counter.saturating_add(1)..=log.chain_length(log.local_device_id())).rev();
         let unsent = newest_first.take_while(|counter| unheld.contains(*counter));
@@ -284,12 +286,61 @@ impl Tracker {
         retracted_messages(log, unsent).into_iter().filter(has_left).collect()
     }
 
+    /// Returns the messages that some member could no longer get, or no longer learn the retraction of, without these copies.
+    pub(super) fn stranded(&self, conversation: Conversation<'_>, lost: LostCopies) -> BTreeSet<EntryId> {
+        let Conversation { membership, log } = conversation;
+        let (directory, me) = (membership.directory(), log.local_device_id());
+        let (own, others): (Vec<_>, Vec<_>) =
+            directory.members().partition(|member| member.devices.iter().any(|it| it.key.device_id() == me));
+        let others = Vec::from_iter(others.into_iter().filter(|member| directory.belongs(member.account)));
+        // A chain is delivered in order, so the last confirmed entry stands for all before it.
+        let last_at = |member: &Member| {
+            let readers = member.devices.iter().filter_map(|it| self.readers.get(&it.key.device_id()));
+            readers.filter_map(|reader| reader.held().counters().next_back()).max().unwrap_or(0)
+        };
+        let passed_on = others.iter().filter(|_| !lost.on_all_devices).map(|it| last_at(it)).max().unwrap_or(0);
+        // The mailbox does not say who has fetched an entry.
+        let is_any_fetch_enough =
+            own.iter().all(|it| it.devices.len() == 1) && !(lost.on_all_devices && others.len() > 1);
+        let safe = passed_on.max(self.untracked).max(self.mailed.last_safe(lost.in_mailbox, is_any_fetch_enough));
+
+        let mut stranded = BTreeSet::new();
+        for member in &others {
+            let last = safe.max(last_at(member));
+            let lacked = || log.retained_counters(me).rev().take_while(move |counter| *counter > last);
+            let is_for_member = |id: &EntryId| match log.whisper_info(*id) {
+                Some(_) => member.devices.iter().any(|it| log.is_whispered_to(directory, *id, it.key.device_id())),
+                None => log.place(*id).is_some_and(|at| at.time.ms >= member.reads_from_ms),
+            };
+            let is_kept = |id: &EntryId| conversation.is_announced(*id) && !lost.in_mailbox;
+            let messages = own_messages(log, lacked()).into_iter().filter(is_for_member);
+            stranded.extend(messages.filter(|id| log.has_body(*id) && !conversation.is_retracted(*id) && !is_kept(id)));
+            // An offer causes no receipt, nor does a fetch from the mailbox.
+            let may_have = |id: &EntryId| {
+                id.device != me
+                    || id.counter <= last
+                    || log.kind(*id) == Some(Kind::FileOffer)
+                    || self.mailed.state_of(id.counter) > DeliveryState::Local
+            };
+            stranded.extend(retracted_messages(log, lacked()).into_iter().filter(may_have));
+        }
+        stranded
+    }
+
     /// Returns the counters of our entries that neither another device nor the mailbox is known to have.
-    fn unheld(&self, log: &MessageLog) -> Ranges {
+    fn unheld(&self, conversation: Conversation<'_>) -> Ranges {
+        let log = conversation.log;
         let retained = log.retained_counters(log.local_device_id());
         let tracked = Ranges::span(self.untracked.saturating_add(1).max(*retained.start()), *retained.end());
-        self.readers.values().fold(self.mailed.unmailed(&tracked), |unheld, reader| unheld.without(&reader.held()))
+        let readers = self.readers.iter().filter(|(device, _)| !is_own_revoked(conversation, **device));
+        readers.fold(self.mailed.unmailed(&tracked), |unheld, (_, reader)| unheld.without(&reader.held()))
     }
+}
+
+/// Returns whether a device of our account can no longer pass on what it got.
+fn is_own_revoked(Conversation { membership, .. }: Conversation<'_>, device: DeviceId) -> bool {
+    membership.is_own_account(device)
+        && membership.directory().device(device).is_some_and(|it| it.revoked_at_ms.is_some())
 }
 
 /// Returns the messages and file offers that our entries with these counters retract or withdraw.
