@@ -82,6 +82,16 @@ async fn stored_literals_keep_their_meaning() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stored_names_keep_their_meaning() {
+    run_script("stored_names").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_statement_runs_no_function() {
+    run_script("checks_first").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_may_change_a_sequence_that_it_has_used() {
     run_script("sequence_resets").await;
 }

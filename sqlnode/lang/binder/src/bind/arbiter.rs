@@ -48,6 +48,7 @@ impl Binder<'_> {
         let source = self.source.clone();
         let Some(elements) = names.first().and_then(|first| source.extracted_clauses().conflict_target(first)) else {
             let column = |name: &ast::Ident| {
+                self.note_target_column(Some(name), target);
                 let at =
                     target.position(&case_fold_ident(name)).map_err(|error| error.at(self.ident_position(name)))?;
                 Ok(ArbiterKey { expr: column_expr(target.table(), at), class: None })
@@ -57,10 +58,10 @@ impl Binder<'_> {
         if target.is_view {
             return Err(SqlError::unsupported("ON CONFLICT over an expression of a view"));
         }
-        let mut keys = Vec::new();
+        let (mut keys, table) = (Vec::new(), self.table_as_written(target));
         for (expr, class) in elements {
             let class = class.as_ref().map_or(Ok(None), special_class)?;
-            keys.push(ArbiterKey { expr: self.bind_key_expr(expr, target.table())?.uncollated().clone(), class });
+            keys.push(ArbiterKey { expr: self.bind_key_expr(expr, &table)?.uncollated().clone(), class });
         }
         Ok(keys)
     }

@@ -101,7 +101,7 @@ impl<'a> Binder<'a> {
     /// Looks up a collation for values of a type. Below cluster version 7, one that orders by bytes has no effect.
     pub fn find_collation(&self, name: &ast::ObjectName, ty: &Type) -> Result<Option<&'a Collation>> {
         let (parts, position) = (name_parts(name)?, self.name_position(name));
-        let found = match &self.views.expanding {
+        let found = match self.views.pinned().filter(|_| !self.views.is_partly_pinned()) {
             Some(view) => match view.collations.get(&parts).and_then(|id| self.catalog.collation(*id)) {
                 Some(collation) => collation,
                 None => self.catalog.resolve_collation(&parts, &[rockpool_types::PG_CATALOG.to_owned()])?,

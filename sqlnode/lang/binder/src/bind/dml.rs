@@ -142,6 +142,7 @@ impl Binder<'_> {
         };
         for column in columns {
             let (name, part) = self.split_target(column)?;
+            self.note_target_column(column.0.first().and_then(|part| part.as_ident()), target);
             add(&mut targets.list, &name, part).map_err(|error| error.at(self.name_position(column)))?;
         }
         if !targets.named {
@@ -341,7 +342,8 @@ impl Binder<'_> {
                     .and_then(|first| self.source.extracted_clauses().on_conflict_condition(first).cloned())
                 {
                     Some(condition) => {
-                        self.in_stored_form(|binder| binder.bind_arbiter_predicate(&condition, table))?
+                        let table = self.table_as_written(target);
+                        self.in_stored_form(|binder| binder.bind_arbiter_predicate(&condition, &table))?
                     }
                     None => vec![],
                 };
@@ -370,10 +372,9 @@ impl Binder<'_> {
                 }
                 found
             }
-            Some(ast::ConflictTarget::OnConstraint(name)) => {
-                let parts = name_parts(name)?;
-                let name = parts.last().cloned().unwrap_or_default();
-                let found = table.indexes.iter().position(|index| index.constraint && index.name == name);
+            Some(ast::ConflictTarget::OnConstraint(written)) => {
+                let name = name_parts(written)?.pop().unwrap_or_default();
+                let found = self.find_arbiter_constraint(written, &name, table);
                 let found = found.ok_or_else(|| {
                     let message = format!("constraint \"{name}\" for table \"{}\" does not exist", table.name);
                     SqlError::new(SqlState::UNDEFINED_OBJECT, message)
@@ -391,6 +392,7 @@ impl Binder<'_> {
                 vec![found]
             }
         };
+        self.note_arbiters(relation, table, &indexes);
         let mut all = target.row();
         let action = match &conflict.action {
             ast::OnConflictAction::DoNothing => ConflictAction::Nothing,
@@ -466,6 +468,7 @@ impl Binder<'_> {
             for (name, value) in self.split_assignment(assignment)? {
                 let pos = name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
                 let (column, part) = self.split_target(name)?;
+                self.note_target_column(name.0.first().and_then(|part| part.as_ident()), target);
                 let at = target.position(&column).map_err(|error| error.at(pos))?;
                 let earlier = bound.iter().position(|other| other.column == at);
                 if earlier.is_some_and(|earlier| part.is_none() || !parts_of.contains(&earlier)) {
@@ -591,6 +594,7 @@ impl Binder<'_> {
 
     fn bind_returning(&mut self, items: Option<&[SelectItem]>) -> Result<Returning> {
         let Some(items) = items else { return Ok(None) };
+        items.iter().for_each(|item| self.note_returned_star(item));
         let outer = std::mem::replace(&mut self.aggregates, Aggregates::Refused("RETURNING"));
         let items = self.bind_returning_items(items);
         self.aggregates = outer;

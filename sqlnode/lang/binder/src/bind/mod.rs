@@ -95,7 +95,9 @@ use sqlparser::tokenizer::Span;
 
 pub use explain::{ExplainOptions, explain_options};
 pub use literals::SessionLiterals;
-pub use routines::{RoutineUsage, Shape, Variables, aggregate_function, bind_variable_type, choose_by_types};
+pub use routines::{
+    RoutineUsage, Shape, SharedBody, Variables, aggregate_function, bind_variable_type, choose_by_types,
+};
 pub use types::bind_type;
 
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
@@ -453,7 +455,13 @@ impl<'a> Binder<'a> {
         {
             return self.coerce_collated(id, expr, to, context, position);
         }
+        if let Some(row) = self.complete_row(&expr, to) {
+            return Ok(row);
+        }
         self.note_literal_type(&expr, to);
+        if matches!(from, Type::Unknown | Type::Record) && !matches!(expr, Expr::Constant(Value::Null, _)) {
+            self.note_type_use(to, None);
+        }
         match expr {
             Expr::Param(number, Type::Unknown) => {
                 // A parameter gets the base type. A modifier such as a length is applied by casting its value.

@@ -2,8 +2,8 @@
 
 use rockpool_catalog::is_system_column;
 use rockpool_parser::name::{case_fold_ident, name_parts};
-use rockpool_plan::Expr;
-use rockpool_types::{Result, SqlError, SqlState};
+use rockpool_plan::{Expr, Position};
+use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::{Binder, ScopeColumn, ScopeTable};
@@ -18,6 +18,10 @@ impl Binder<'_> {
             Some((column, table)) => self.bind_qualified_name(table, column, position),
             None => Err(SqlError::internal("a column name has no parts")),
         };
+        match bound {
+            Ok(_) => self.note_column(parts, &names),
+            Err(_) => self.note_parameter(parts, &names),
+        }
         let bound = match self.variables() {
             Some(variables) => variables.choose(&names, bound),
             None => bound,
@@ -123,8 +127,29 @@ impl Binder<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{table}\"")))
     }
 
+    /// In stored text, returns the table whose whole row a value is, if that has this row type.
+    pub(super) fn table_of_row(&self, row: &Expr, ty: &Type) -> Option<&ScopeTable> {
+        self.views.pinned().and(ty.fields())?;
+        let read = row.referenced_columns();
+        let mut tables = self.scopes.iter().flat_map(|scope| &scope.tables).filter(|it| it.relation == Some(ty.oid()));
+        // Binding a whole row marks its columns as read.
+        tables.find(|table| {
+            table.columns.iter().all(|column| read.contains(&column.id))
+                && self.bind_whole_row(table, None).is_ok_and(|whole| whole.is_structurally_equal(row))
+        })
+    }
+
+    /// Adds the later columns to a table's whole row in a view, where that is needed as the table's row type.
+    pub(super) fn complete_row(&self, row: &Expr, to: &Type) -> Option<Expr> {
+        Some(self.table_of_row(row, to)?.whole_row(Some(to.clone()), true, Position::default()))
+    }
+
     fn bind_whole_row(&self, table: &ScopeTable, position: Option<usize>) -> Result<Expr> {
-        let row = table.whole_row(table.relation.and_then(|id| self.catalog.type_by_oid(id)), position.into());
+        let row = table.whole_row(
+            table.relation.and_then(|id| self.catalog.type_by_oid(id)),
+            self.views.body().is_some(),
+            position.into(),
+        );
         self.charge_expr_memory(&row).map(|()| row)
     }
 }

@@ -96,6 +96,7 @@ impl Binder<'_> {
         value: &ast::Expr,
     ) -> Result<Expr> {
         let (ty, position, field) = (row.ty(), self.ident_position(field), case_fold_ident(field));
+        self.note_type_use(&ty, Some(&field));
         let refuse = |state, reason: &str| {
             SqlError::new(state, format!("cannot assign to field \"{field}\" of column \"{name}\": type {ty} {reason}"))
                 .at(position)

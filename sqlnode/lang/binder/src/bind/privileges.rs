@@ -154,8 +154,8 @@ impl Binder<'_> {
     /// Starts to track a relation whose column ids come after `ids_before`.
     fn track(&mut self, table: &Arc<Table>, entry: &mut ScopeTable, ids_before: u32) -> RelationUse {
         self.require_schema_usage(&table.schema);
-        let columns = entry.columns.iter_mut().filter_map(|column| {
-            Some((column.source?.1 as usize - 1, column.id, Rc::clone(column.is_read.insert(Rc::default()))))
+        let columns = entry.columns.iter_mut().chain(&mut entry.row).filter_map(|column| {
+            Some((column.source?.1 as usize - 1, column.id, Rc::clone(column.is_read.get_or_insert_default())))
         });
         let (role, ids) = (self.acting_role(&table.schema).to_owned(), ids_before + 1..=self.next_column);
         RelationUse { table: Arc::clone(table), role, ids, columns: columns.collect() }
@@ -190,6 +190,13 @@ impl Binder<'_> {
     /// Requires the privileges for a change that has just been bound, and applies its table's policies.
     pub(super) fn secure_change(&mut self, change: &mut Change) -> Result<()> {
         let (targets, inserted) = (std::mem::take(&mut self.access.targets), std::mem::take(&mut self.access.inserted));
+        if let (Some(stored), Some(_)) = (targets.first(), self.views.body()) {
+            let written: Vec<usize> =
+                operations(change, &inserted).into_iter().flat_map(|(_, columns)| columns).collect();
+            targets
+                .iter()
+                .for_each(|it| self.record_written_columns(it.table.id, &it.columns_over(&stored.row(), &written)));
+        }
         let Some(stored) = targets.first().filter(|_| targets.iter().any(|it| it.role != DEFAULT_OWNER)) else {
             return Ok(());
         };

@@ -147,7 +147,15 @@ impl Binder<'_> {
         let Some(fields) = self.fields_of(&row) else {
             return Err(SqlError::unsupported("selecting a field of an anonymous record").at(pos));
         };
-        match fields.iter().position(|(other, _)| *other == name) {
+        self.note_type_use(&ty, Some(&name));
+        // The whole row in a body does not have the aliases of its columns.
+        if let Some(column) =
+            self.table_of_row(&row, &ty).and_then(|table| table.columns.iter().find(|it| it.name == name))
+        {
+            return self.column_reference(column, pos);
+        }
+        let is_known = self.type_source(&ty).is_none_or(|source| source.columns.iter().any(|it| it.1 == name));
+        match fields.iter().position(|(other, _)| is_known && *other == name) {
             Some(at) => Ok(select_field(&row, at, &fields)),
             None => {
                 let message = format!("column \"{name}\" not found in data type {ty}");
@@ -163,6 +171,7 @@ impl Binder<'_> {
             let field = select_field(row, at, &fields);
             self.charge_expr_memory(&field).map(|()| (name.clone(), field))
         };
+        self.note_type_use(&row.ty(), None);
         let known = self.known_field_count(&row.ty()).unwrap_or(fields.len());
         fields.iter().take(known).enumerate().map(field).collect::<Result<_>>().map(Some)
     }

@@ -1,13 +1,16 @@
 //! Binds the names of tables, views and sequences in FROM.
 //!
 //! A view is expanded by binding its stored text. Names in that text are not looked up again: the view's
-//! [`ViewSource`]s tell which relation and columns each meant when the view was defined.
+//! [`ViewSource`]s tell which relation and columns each meant when the view was defined. The same goes for the
+//! statements of an unquoted routine body.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use rockpool_catalog::access::Securable;
-use rockpool_catalog::{Relation, Sequence, Table, View, ViewSource};
+use rockpool_catalog::{PinnedBody, Relation, Sequence, Table, View, ViewSource};
 use rockpool_parser::name::name_parts;
 use rockpool_parser::{SyntaxTree, parse};
 use rockpool_plan::system::SystemTable;
@@ -22,13 +25,18 @@ const VIEW_EXPANSIONS_MAX: usize = 1_000;
 /// Maximum depth of the expressions around a reference to a view. The parser limits only the depth of each text.
 const VIEW_EXPR_DEPTH_MAX: usize = 300;
 
+/// The position of a column, and whether an expression refers to it.
+type ColumnUse = (usize, Rc<Cell<bool>>);
+
 #[derive(Default)]
 pub(super) struct ViewContext {
     /// The view whose text is being bound.
     pub(super) expanding: Option<Arc<View>>,
     expansions: usize,
-    /// While a view is defined: the relations that its query names, with the column ids of each reference.
-    defining: Option<Vec<(ViewSource, Vec<Vec<ColumnId>>)>>,
+    /// The body that the statement is part of.
+    pub(super) body: Option<Arc<PinnedBody>>,
+    /// While a view or body is defined: the objects that it names, with the columns of each reference.
+    defining: Option<Vec<(ViewSource, Vec<ColumnUse>)>>,
 }
 
 impl ViewContext {
@@ -36,8 +44,23 @@ impl ViewContext {
         self.expanding.is_some()
     }
 
+    /// Returns true while a view or policy is defined.
     pub(super) fn is_defining(&self) -> bool {
-        self.defining.is_some()
+        self.defining.is_some() && self.body.is_none()
+    }
+
+    /// Returns the body whose own text is being bound.
+    pub(super) fn body(&self) -> Option<&PinnedBody> {
+        self.body.as_deref().filter(|_| !self.is_expanding())
+    }
+
+    /// Returns what the names in the text being bound mean, if that text is stored.
+    pub(super) fn pinned(&self) -> Option<&View> {
+        self.expanding.as_deref().or(self.body().map(|body| &body.view))
+    }
+
+    pub(super) fn is_partly_pinned(&self) -> bool {
+        self.body().is_some_and(|body| !body.is_complete)
     }
 }
 
@@ -125,8 +148,8 @@ impl Binder<'_> {
         };
         self.record_table_access(&table, false);
         let ids = plan.output_columns();
-        self.record_view_source(&table, parts, Some(&ids));
         let mut entry = self.relation_scope(&table, parts, &ids);
+        self.record_view_source(&table, parts, Some(&mut entry));
         Ok((self.secure_source(&table, plan, &mut entry, ids_before)?, entry))
     }
 
@@ -153,6 +176,10 @@ impl Binder<'_> {
         ScopeTable {
             schema: Some(written.iter().rev().nth(1).unwrap_or(&table.schema).clone()),
             relation: Some(table.id),
+            row: self
+                .views
+                .pinned()
+                .map_or(vec![], |_| scope_entry(table, "", ids, visible_column_names(table)).columns),
             ..entry
         }
     }
@@ -166,7 +193,7 @@ impl Binder<'_> {
     }
 
     pub(super) fn view_source(&self, written: &[String]) -> Option<&ViewSource> {
-        self.views.expanding.as_ref()?.sources.iter().find(|source| source.written == written)
+        self.views.pinned()?.sources.iter().find(|source| source.written == written)
     }
 
     pub(super) fn find_relation(&self, parts: &[String]) -> Result<Option<Relation>> {
@@ -266,9 +293,8 @@ impl Binder<'_> {
 
     /// Binds the query of CREATE VIEW. Returns its columns, and the relations that it names.
     pub fn bind_view_definition(&mut self, query: &ast::Query) -> Result<(Vec<OutputColumn>, Vec<ViewSource>)> {
-        self.views.defining = Some(vec![]);
-        let bound = self.with_subquery_depth(|binder| binder.bind_subquery(query));
-        let (sources, BoundQuery { plan, columns }) = (self.views.defining.take().unwrap_or_default(), bound?);
+        let (BoundQuery { plan, columns }, mut sources) =
+            self.collect_sources(|binder| binder.with_subquery_depth(|binder| binder.bind_subquery(query)))?;
         if !self.params.is_empty() {
             return Err(SqlError::new(
                 SqlState::UNDEFINED_PARAMETER,
@@ -282,49 +308,54 @@ impl Binder<'_> {
                 SharedCtePlan::Recursion(recursion) => plans.extend([&recursion.base, &recursion.step]),
             }
         }
-        let (mut read, mut types) = (BTreeSet::new(), BTreeSet::new());
+        let mut types = BTreeSet::new();
         for plan in plans {
-            plan.walk_exprs(&mut |expr| {
-                types.extend(super::user_type::type_relied_on(expr));
-                // The binder leaves the type open where a projection merely passes all its input on.
-                if let Expr::Column { id, ty, .. } = expr
-                    && *ty != Type::Unknown
-                {
-                    read.insert(*id);
-                }
-            });
+            plan.walk_exprs(&mut |expr| types.extend(super::user_type::type_relied_on(expr)));
         }
-        let finish = |(mut source, references): (ViewSource, Vec<Vec<ColumnId>>)| {
-            let is_read = |at: &usize| references.iter().any(|ids| read.contains(&ids[*at]));
-            source.used.extend(source.columns.iter().map(|(at, _)| *at).filter(is_read));
+        sources.extend(types.iter().map(|ty| ViewSource::of_type(&[], ty)));
+        Ok((columns, sources))
+    }
+
+    /// Calls `bind`, and also returns the objects that its text names.
+    pub(super) fn collect_sources<T>(
+        &mut self,
+        bind: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<(T, Vec<ViewSource>)> {
+        self.views.defining = Some(vec![]);
+        let bound = bind(self);
+        let sources = self.views.defining.take().into_iter().flatten().map(|(mut source, uses)| {
+            source.used.extend(uses.iter().filter(|(_, is_read)| is_read.get()).map(|(at, _)| *at));
             source.used.sort_unstable();
             source.used.dedup();
             source
-        };
-        Ok((
-            columns,
-            sources.into_iter().map(finish).chain(types.iter().map(|ty| ViewSource::of_type(&[], ty))).collect(),
-        ))
+        });
+        Ok((bound?, sources.collect()))
     }
 
-    /// Notes a relation that the view being defined names. Without column `ids`, it uses all columns.
-    pub(super) fn record_view_source(&mut self, table: &Table, written: &[String], ids: Option<&[ColumnId]>) {
+    /// Notes a relation that the text being defined names. Without a scope `entry`, it uses all columns.
+    pub(super) fn record_view_source(&mut self, table: &Table, written: &[String], entry: Option<&mut ScopeTable>) {
         if self.views.defining.is_some() {
             let columns = visible_column_names(table);
-            let used = columns.iter().filter(|_| ids.is_none()).map(|(at, _)| *at).collect();
-            self.add_view_source(ViewSource { written: written.to_vec(), id: table.id, columns, used }, ids);
+            let used = columns.iter().filter(|_| entry.is_none()).map(|(at, _)| *at).collect();
+            self.add_view_source(ViewSource { written: written.to_vec(), id: table.id, columns, used }, entry);
         }
     }
 
-    pub(super) fn add_view_source(&mut self, source: ViewSource, ids: Option<&[ColumnId]>) {
+    pub(super) fn record_written_columns(&mut self, relation: u32, columns: &[usize]) {
+        let sources = self.views.defining.iter_mut().flatten().map(|(source, _)| source);
+        sources.filter(|it| it.id == relation && !it.is_type()).for_each(|it| it.used.extend(columns));
+    }
+
+    pub(super) fn add_view_source(&mut self, source: ViewSource, entry: Option<&mut ScopeTable>) {
         let (Some(sources), None) = (&mut self.views.defining, &self.views.expanding) else { return };
-        let ids = ids.map(<[_]>::to_vec);
+        let columns = source.columns.iter().zip(entry.into_iter().flat_map(|entry| &mut entry.columns));
+        let uses: Vec<_> = columns.map(|((at, _), it)| (*at, Rc::clone(it.is_read.get_or_insert_default()))).collect();
         match sources.iter_mut().find(|(known, _)| known.written == source.written) {
-            Some((known, references)) => {
+            Some((known, earlier)) => {
                 known.used.extend(source.used);
-                references.extend(ids);
+                earlier.extend(uses);
             }
-            None => sources.push((source, ids.into_iter().collect())),
+            None => sources.push((source, uses)),
         }
     }
 
@@ -352,10 +383,8 @@ impl Binder<'_> {
     pub(super) fn find_system_table(&self, parts: &[String]) -> Option<&'static SystemTable> {
         match parts {
             _ if self.view_source(parts).is_some() => None,
-            [name] if self.views.expanding.is_some() || self.has_pinned_names() => {
-                rockpool_plan::system::find_table(PG_CATALOG, name)
-                    .or_else(|| rockpool_plan::system::find_table(INFORMATION_SCHEMA, name))
-            }
+            [name] if self.views.pinned().is_some() => rockpool_plan::system::find_table(PG_CATALOG, name)
+                .or_else(|| rockpool_plan::system::find_table(INFORMATION_SCHEMA, name)),
             [name] => {
                 let path = self.search_path();
                 let before = path.iter().take_while(|schema| self.catalog.relation(schema, name).is_none());

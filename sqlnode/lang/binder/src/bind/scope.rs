@@ -45,6 +45,10 @@ pub(super) struct ScopeTable {
     pub(super) nullable: bool,
     /// True for a function with one output, whose whole row is that value.
     pub(super) scalar: bool,
+    /// True for the relation that the statement changes.
+    pub(super) is_target: bool,
+    /// In stored text: the present columns, whichever ones the text knows by name.
+    pub(super) row: Vec<ScopeColumn>,
 }
 
 /// The tables that are visible at one query level.
@@ -104,18 +108,21 @@ impl Scope {
 
     /// Returns the table that the column belongs to.
     pub(super) fn table_of_column(&self, id: ColumnId) -> Option<&ScopeTable> {
-        self.tables.iter().find(|table| table.columns.iter().chain(&table.marker).any(|column| column.id == id))
+        self.tables
+            .iter()
+            .find(|table| table.columns.iter().chain(&table.marker).chain(&table.row).any(|column| column.id == id))
     }
 }
 
 impl ScopeTable {
-    /// Returns the value of the table's name as an expression.
-    pub(super) fn whole_row(&self, row_type: Option<Type>, position: Position) -> Expr {
+    /// Returns the value of the table's name as an expression, with the `present` columns or with those that the text knows.
+    pub(super) fn whole_row(&self, row_type: Option<Type>, present: bool, position: Position) -> Expr {
         if let ([column], true) = (self.columns.as_slice(), self.scalar) {
             return column.to_expr(position);
         }
-        let fields = self.columns.iter().map(|field| field.to_expr(position)).collect();
-        let names: Arc<[String]> = self.columns.iter().map(|field| field.name.clone()).collect();
+        let columns = if self.row.is_empty() || !present { &self.columns } else { &self.row };
+        let fields = columns.iter().map(|field| field.to_expr(position)).collect();
+        let names: Arc<[String]> = columns.iter().map(|field| field.name.clone()).collect();
         // An alias or an older view may know other columns than the row type has.
         let row_type = row_type.filter(|ty| ty.fields().is_some_and(|fields| fields.names().iter().eq(names.iter())));
         let row = Expr::Record(fields, Some(names));

@@ -41,6 +41,7 @@ impl Binder<'_> {
                 );
             }
             self.note_table_collations(table, ColumnId::all_for_table(table));
+            entry.is_target = self.views.body().is_some();
             scope.tables.push(entry);
         }
         self.without_outer_scopes(|binder| {

@@ -151,6 +151,9 @@ impl Binder<'_> {
         };
         target.scan.conditions.extend(self.excludes_partitions(name, &target.entry).then(|| Expr::boolean(false)));
         target.has_barrier |= self.is_barrier_view(&table);
+        target.entry.is_target = true;
+        self.note_target(name, alias.as_deref(), &target.entry);
+        self.record_view_source(&table, &written, Some(&mut target.entry));
         self.track_target(&table, &mut target.entry, ids_before);
         if let Some(alias) = alias {
             target.scan.alias = alias.clone();
@@ -205,7 +208,9 @@ impl Binder<'_> {
             ids.push(id);
         }
         let mut entry = self.relation_scope(view, written, &ids);
-        for column in entry.columns.iter_mut().filter(|column| target.position_of(column.id).is_none()) {
+        for column in
+            entry.columns.iter_mut().chain(&mut entry.row).filter(|column| target.position_of(column.id).is_none())
+        {
             column.value = ids.iter().position(|id| *id == column.id).map(|at| Arc::new(values[at].clone()));
         }
         Ok(Target { entry, name: view.name.clone(), is_view: true, ..target })

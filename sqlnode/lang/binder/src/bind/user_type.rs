@@ -64,9 +64,12 @@ impl Binder<'_> {
 
     /// Returns how many fields of a composite type the text being bound knows. A view knows none that came after it.
     pub(super) fn known_field_count(&self, ty: &Type) -> Option<usize> {
-        let (fields, id) = (ty.fields()?, ty.without_domain().oid());
-        let source = self.views.expanding.as_ref().and_then(|view| view.type_sources().find(|source| source.id == id));
-        Some(source.map_or(fields.types().len(), |source| source.columns.len()))
+        let fields = ty.fields()?;
+        Some(self.type_source(ty).map_or(fields.types().len(), |source| source.columns.len()))
+    }
+
+    pub(super) fn type_source(&self, ty: &Type) -> Option<&ViewSource> {
+        self.views.pinned()?.type_sources().find(|source| source.id == ty.without_domain().oid())
     }
 
     /// Casts NULL or an untyped literal to a type that has a domain in it.

@@ -91,6 +91,10 @@ impl Catalog {
 
     /// Returns the queries that are stored as text, each with the kind and name of its object.
     pub fn stored_queries(&self) -> impl Iterator<Item = ((&str, &String), &View)> {
+        self.views_and_policies().chain(self.pinned_bodies().map(|(it, view)| ((it.kind.name(), &it.name), view)))
+    }
+
+    fn views_and_policies(&self) -> impl Iterator<Item = ((&str, &String), &View)> {
         let of_policies = self.policy_conditions().filter_map(|(name, condition)| match condition {
             PolicyCondition::Query(query) => Some((("policy", name), query.as_ref())),
             PolicyCondition::Bound(_) => None,
@@ -110,11 +114,13 @@ impl Catalog {
         let policies = self.policy_conditions().filter(|(_, it)| matches!(it, PolicyCondition::Bound(it) if uses(it)));
         // A trigger reads the columns of its own table by their positions, which never change.
         let triggers = self.routines.triggers().filter(|it| it.table != id && it.condition.iter().any(uses));
+        let routines = self.routines.all().filter(|it| it.parameters.iter().flat_map(|it| &it.default).any(uses));
         tables
             .map(|table| (table.kind_name(), &table.name))
             .chain(domains.map(|entry| ("domain", &entry.name)))
             .chain(policies.map(|(name, _)| ("policy", name)))
             .chain(triggers.map(|trigger| ("trigger", &trigger.name)))
+            .chain(routines.map(|routine| (routine.kind.name(), &routine.name)))
             .next()
     }
 
@@ -125,8 +131,14 @@ impl Catalog {
         if !changes_layout && pairs().all(|(old, new)| old.name == new.name) {
             return Ok(());
         }
-        let mut texts = self.stored_queries().filter(|(_, query)| query.type_sources().any(|source| source.id == id));
-        match texts.next().map(|(user, _)| user).or_else(|| changes_layout.then(|| self.find_storing_object(id))?) {
+        let changed = || pairs().filter(|(old, new)| new.dropped || old.ty != new.ty || old.name != new.name);
+        let views = self.views_and_policies().filter(|(_, query)| query.type_sources().any(|source| source.id == id));
+        // Only a body records which of the fields it uses.
+        let bodies = self.pinned_bodies().filter(|(_, body)| {
+            body.type_sources().any(|source| source.id == id && changed().any(|(old, _)| source.uses_name(&old.name)))
+        });
+        let mut texts = views.map(|(user, _)| user).chain(bodies.map(|(it, _)| (it.kind.name(), &it.name)));
+        match texts.next().or_else(|| changes_layout.then(|| self.find_storing_object(id))?) {
             Some((kind, user)) => Err(SqlError::unsupported(format!(
                 "changing a field of type \"{name}\" while {kind} \"{user}\" uses the type"
             ))),

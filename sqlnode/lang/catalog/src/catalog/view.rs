@@ -1,4 +1,4 @@
-//! The stored definition of a view or materialized view.
+//! The stored definition of a view or materialized view, which policies and unquoted routine bodies have too.
 //!
 //! The query is stored as text, together with what its names meant when the view was created. So later renames, new
 //! columns and the reader's search path don't change its meaning.
@@ -8,7 +8,7 @@ use rockpool_types::{Result, SqlError, Type};
 use super::bytes::{Reader, Writer};
 use super::{Catalog, TriggerEvent};
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct View {
     /// The query as it was written, except for session-dependent literals. Read it through [`Catalog::view_query`].
     pub query: String,
@@ -29,12 +29,13 @@ pub struct View {
 }
 
 /// A table, view, sequence or type that a view's query names, as it was when the view was created.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ViewSource {
     /// The case-folded parts of the name in the query.
     pub written: Vec<String>,
     pub id: u32,
-    /// The positions and names of the visible columns.
+    /// The positions and names of the visible columns. For a routine, the positions are those of its calls, if they are
+    /// known: each is the number of opening parentheses before the call. Only `row.f` has a name, the token before its period.
     pub columns: Vec<(usize, String)>,
     /// The positions of the columns that the query reads.
     pub used: Vec<usize>,
@@ -57,14 +58,23 @@ impl ViewSource {
         ViewSource { written: [&[format!("\0{id}")], parts].concat(), id, columns: vec![], used: vec![] }
     }
 
+    pub fn is_routine(&self) -> bool {
+        self.written.first().is_some_and(|marker| marker.starts_with('\0'))
+    }
+
+    pub(super) fn uses_name(&self, name: &str) -> bool {
+        self.columns.iter().any(|(at, known)| known == name && self.used.contains(at))
+    }
+
     pub fn is_type(&self) -> bool {
         self.written.first().is_some_and(String::is_empty)
     }
 }
 
 /// Whether rows that are written through a view must be visible in it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CheckOption {
+    #[default]
     None,
     /// The view's own condition is checked.
     Local,
@@ -82,9 +92,7 @@ impl View {
 
     /// Returns the OIDs of the routines that the query calls by this name.
     pub fn routines_named(&self, parts: &[String]) -> impl Iterator<Item = u32> {
-        let is_named = move |source: &&ViewSource| {
-            source.written.split_first().is_some_and(|(marker, name)| marker.starts_with('\0') && name == parts)
-        };
+        let is_named = move |source: &&ViewSource| source.is_routine() && source.written[1..] == *parts;
         self.sources.iter().filter(is_named).map(|source| source.id)
     }
 

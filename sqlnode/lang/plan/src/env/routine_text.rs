@@ -4,6 +4,7 @@ use rockpool_catalog::{
     Deferral, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions, Trigger,
     TriggerEvent, routine_type_name,
 };
+use rockpool_parser::view_text::render_body;
 use rockpool_types::func::Volatility;
 use rockpool_types::{CatalogLookup, RoutineText, quote_identifier};
 
@@ -114,9 +115,13 @@ impl Definitions<'_> {
     }
 
     fn render_standard_body(&self, routine: &Routine) -> Option<String> {
-        let RoutineBody::Standard { is_expression, pieces } = &routine.body else { return None };
-        let text = self.catalog.standard_body_text(pieces);
-        Some(if *is_expression { format!("RETURN {text}") } else { format!("BEGIN ATOMIC\n {text}\nEND") })
+        let body = self.catalog.unquoted_body(routine)?;
+        let text = render_body(self.catalog, &body, &routine.name, self.text.catalog)
+            .unwrap_or_else(|_| self.catalog.view_query(&body.view));
+        Some(match text.strip_prefix("SELECT ").filter(|_| body.is_expression) {
+            Some(value) => format!("RETURN {value}"),
+            None => format!("BEGIN ATOMIC\n {text}\nEND"),
+        })
     }
 
     fn render_routine(&self, routine: &Routine) -> Option<String> {

@@ -53,7 +53,7 @@ fn initial(word: &str) -> Value {
 fn source(routine: &Routine) -> &str {
     match &routine.body {
         RoutineBody::Sql(source) | RoutineBody::Plpgsql(source) => source,
-        RoutineBody::Standard { .. } | RoutineBody::Operator(_) | RoutineBody::Cast(..) => "",
+        RoutineBody::Pinned(_) | RoutineBody::Standard { .. } | RoutineBody::Operator(_) | RoutineBody::Cast(..) => "",
         RoutineBody::Aggregate(_) => "aggregate_dummy",
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rockpool_catalog::session::Row;
-use rockpool_catalog::{Catalog, Table, View};
+use rockpool_catalog::{Catalog, Routine, RoutineBody, SiteKind, Table, View};
 use rockpool_types::{EvalContext, Result, Type, Value};
 
 use super::TableDefinition;
@@ -135,10 +135,23 @@ impl Dependencies {
         }
     }
 
+    /// Makes a dump create the indexes that a body's ON CONFLICT needs before the routine.
+    fn add_arbiters(&mut self, catalog: &Catalog, routine: &Routine) {
+        let RoutineBody::Pinned(body) = &routine.body else { return };
+        for site in body.sites.values().flatten().filter(|site| site.kind == SiteKind::Arbiter) {
+            let indexes = catalog.table_by_id(site.object).into_iter().flat_map(|table| &table.indexes);
+            for index in indexes.filter(|index| index.id == site.number) {
+                let needed = if index.constraint { (PG_CONSTRAINT_OID, index.id, 0) } else { relation(index.id) };
+                self.add((super::routines::class_of_kind(routine.kind), routine.id, 0), needed, 'n');
+            }
+        }
+    }
+
     /// Adds the dependencies of routines and triggers, and corrects the class of the routines that others depend on.
     fn add_routines(&mut self, catalog: &Catalog) {
         use super::routines::{PG_TRIGGER_OID, class_of_kind};
         for routine in catalog.routines.all() {
+            self.add_arbiters(catalog, routine);
             for id in routine.dependencies() {
                 self.add(
                     (class_of_kind(routine.kind), routine.id, 0),

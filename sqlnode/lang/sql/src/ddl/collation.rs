@@ -150,7 +150,15 @@ impl Ddl<'_> {
                 self.notice_does_not_exist("collation", &name_parts(name)?.join("."));
                 Ok(())
             }
-            found => self.drop_unused_collation(&found?, &|_| false, cascade),
+            found => {
+                let found = found?;
+                self.drop_routines_using(
+                    ("collation", &found.name),
+                    |body| body.collations.values().any(|id| *id == found.id),
+                    cascade,
+                )?;
+                self.drop_unused_collation(&found, &|_| false, cascade)
+            }
         }
     }
 

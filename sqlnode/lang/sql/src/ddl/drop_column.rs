@@ -37,6 +37,7 @@ impl Ddl<'_> {
         self.drop_views_of_column(table, at, cascade)?;
         self.drop_policies_of_column(table, at, cascade)?;
         self.drop_triggers_of_column(table, at, cascade)?;
+        self.drop_routines_using(("column", &shown), |body| body.reads_column(table.id, at), cascade)?;
         let (expressions, generated): (Vec<usize>, Vec<usize>) =
             generated_from(table, at).into_iter().partition(|&reader| table.columns[reader].hidden);
         for reader in generated.into_iter().map(|reader| table.columns[reader].name.clone()).collect::<Vec<_>>() {

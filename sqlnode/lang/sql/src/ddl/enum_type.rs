@@ -99,7 +99,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// Views and some policies are stored as text, in which a renamed label would lose its meaning.
+    /// Views, unquoted bodies and some policies are stored as text, in which a renamed label would lose its meaning.
     fn reject_label_in_views(&self, id: u32, label: &str) -> Result<()> {
         // Within an array or a row, the label may have quotes and backslashes added.
         let plain = |text: &str| text.replace(['"', '\\'], "");

@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use rockpool_binder::SessionLiterals;
+use rockpool_binder::{Binder, SessionLiterals};
 use rockpool_catalog::ViewSource;
-use rockpool_parser::view_text::{is_keyword, replace_ranges};
+use rockpool_parser::view_text::{is_keyword, record_call_sites, replace_ranges};
 use rockpool_parser::{Source, tokenize};
 use rockpool_plan::env::Runtime;
 use rockpool_types::{
@@ -68,27 +68,37 @@ pub(super) fn pin_literals(
 /// to `sources`.
 pub(super) fn pin_query(
     source: &Source,
-    literals: SessionLiterals,
+    binder: &mut Binder<'_>,
     sources: &mut Vec<ViewSource>,
     runtime: &Runtime<'_>,
 ) -> Result<(String, Vec<(String, u32)>)> {
-    let (pinned, catalog) = (pin_literals(source, literals, runtime)?, runtime.catalog);
+    if runtime.session.cluster_version().is_none_or(|version| version >= 8) {
+        record_call_sites(source.text(), &binder.routines.name_sites, sources)?;
+    }
+    let (pinned, catalog) = (pin_literals(source, binder.take_session_literals(), runtime)?, runtime.catalog);
     let constants: Vec<_> = pinned.iter().filter_map(|it| Some((it.text.clone(), it.object?))).collect();
     let query = replace_ranges(source.text(), pinned.into_iter().map(|it| (it.range, it.text)).collect());
-    let mut counts = BTreeMap::new();
-    constants.iter().for_each(|constant| *counts.entry(constant).or_insert(0) += 1);
-    for ((text, id), count) in counts {
-        runtime.count_row_and_check_cancel()?;
-        // After a rename the constants are replaced as text, which must not reach into a string or a comment.
-        if query.matches(text).count() != count {
-            return Err(SqlError::unsupported(
-                "a view that repeats one of its regclass constants in a string or comment",
-            ));
-        }
+    check_constants(&query, &constants, runtime)?;
+    for (_, id) in BTreeSet::from_iter(&constants) {
         sources.extend(catalog.user_type(*id).and(catalog.type_by_oid(*id)).map(|ty| ViewSource::of_type(&[], &ty)));
         sources.extend(catalog.routines.by_id(*id).map(|_| ViewSource::of_routine(&[], *id)));
     }
     Ok((query, constants))
+}
+
+pub(super) fn check_constants(query: &str, constants: &[(String, u32)], runtime: &Runtime<'_>) -> Result<()> {
+    let mut counts = BTreeMap::new();
+    constants.iter().for_each(|constant| *counts.entry(constant).or_insert(0) += 1);
+    for ((text, _), count) in counts {
+        runtime.count_row_and_check_cancel()?;
+        // After a rename the constants are replaced as text, which must not reach into a string or a comment.
+        if query.matches(text).count() != count {
+            return Err(SqlError::unsupported(
+                "a definition that repeats one of its regclass constants in a string or comment",
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Returns false while a dump is restored.

@@ -58,6 +58,7 @@ pub(crate) use job::{abandon_job, publish_job};
 pub(crate) use rekey::only_widens;
 pub(crate) use schema_elements::run_schema_elements;
 pub(crate) use temporary::{drop_temporary_schema, run_commit_actions};
+pub(crate) use truncate::check_truncate;
 
 use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};
@@ -111,6 +112,10 @@ pub(crate) fn run(
     runtime: &Runtime<'_>,
 ) -> Result<CommandTag> {
     Ddl::new(catalog, runtime, statement.source(), store).check_ownership(statement.tree())?;
+    let catalog = &match statement.tree() {
+        SyntaxTree::Sql(Ast::Truncate(_)) | SyntaxTree::Refresh(_) | SyntaxTree::Database(_) => Arc::clone(catalog),
+        _ => routines::pin_older_bodies(catalog, store, runtime)?,
+    };
     let tag = match statement.tree() {
         SyntaxTree::Sql(Ast::CreateTable(create @ ast::CreateTable { query: Some(query), .. })) => {
             Ddl::new(catalog, runtime, statement.source(), store).create_table_as(create, query, variables)?

@@ -1,10 +1,24 @@
 //! Executes TRUNCATE.
 
-use rockpool_catalog::{Table, is_temporary_schema};
-use rockpool_types::{Privileges, Result, SqlError, SqlState};
+use rockpool_catalog::access::Securable;
+use rockpool_catalog::{Catalog, Table, is_temporary_schema};
+use rockpool_parser::{Statement, SyntaxTree};
+use rockpool_plan::env::Runtime;
+use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
 use sqlparser::ast;
 
 use super::Ddl;
+
+/// Fails if the statement is a TRUNCATE that would be refused, which must fire no trigger.
+pub(crate) fn check_truncate(
+    statement: &Statement,
+    catalog: &Catalog,
+    store: &mut dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<()> {
+    let SyntaxTree::Sql(ast::Statement::Truncate(truncate)) = statement.tree() else { return Ok(()) };
+    Ddl::new(catalog, runtime, statement.source(), store).checked_tables(truncate).map(drop)
+}
 
 impl Ddl<'_> {
     /// Makes removing all of a table's rows count as a write to it, although no row's key is written.
@@ -62,14 +76,26 @@ impl Ddl<'_> {
             .try_for_each(|it| self.require_on_table(it, &[], Privileges::TRUNCATE))
     }
 
-    pub(super) fn truncate(&mut self, truncate: &ast::Truncate) -> Result<&'static str> {
+    /// Makes all of the statement's checks, and returns the tables to empty.
+    fn checked_tables(&self, truncate: &ast::Truncate) -> Result<Vec<Table>> {
         if truncate.partitions.is_some() || truncate.if_exists || truncate.on_cluster.is_some() {
             return Err(SqlError::unsupported("this form of TRUNCATE"));
         }
         let mut tables = self.truncated_tables(truncate)?;
         self.add_referencing_tables(&mut tables, matches!(truncate.cascade, Some(ast::CascadeOption::Cascade)))?;
-        for table in &mut tables {
+        for table in &tables {
             rockpool_catalog::require_no_job(table)?;
+            if matches!(truncate.identity, Some(ast::TruncateIdentityOption::Restart)) {
+                for sequence in self.catalog.owned_sequences(table.id) {
+                    self.authority().require_control(&Securable::sequence(self.catalog, sequence))?;
+                }
+            }
+        }
+        Ok(tables)
+    }
+
+    pub(super) fn truncate(&mut self, truncate: &ast::Truncate) -> Result<&'static str> {
+        for table in &mut self.checked_tables(truncate)? {
             self.respect_table_locks(table)?;
             (0..table.indexes.len()).try_for_each(|at| self.empty_index(table, at))?;
             if !self.is_eager() {
@@ -77,8 +103,6 @@ impl Ddl<'_> {
             }
             if matches!(truncate.identity, Some(ast::TruncateIdentityOption::Restart)) {
                 for sequence in self.catalog.owned_sequences(table.id) {
-                    self.authority()
-                        .require_control(&rockpool_catalog::access::Securable::sequence(self.catalog, sequence))?;
                     let store = self.writer.store();
                     store.delete(rockpool_catalog::sequence_value_key(sequence.id))?;
                     rockpool_catalog::write_sequence_epoch(store, sequence.id, self.runtime.random_nonce())?;

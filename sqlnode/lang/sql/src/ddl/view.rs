@@ -161,8 +161,7 @@ impl Ddl<'_> {
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, statement.source(), &[]);
         binder.track_literals();
         let (columns, mut sources) = binder.bind_view_definition(statement.as_query()?)?;
-        let (query, constants) =
-            pin_query(statement.source(), binder.take_session_literals(), &mut sources, self.runtime)?;
+        let (query, constants) = pin_query(statement.source(), &mut binder, &mut sources, self.runtime)?;
         let (columns, collations) = (binder.table_columns(&columns)?, std::mem::take(&mut binder.collations.named));
         // Privileges were checked for the query as it was written, so the stored text must read nothing else.
         let mut written = self.binder();
@@ -292,6 +291,7 @@ impl Ddl<'_> {
 
     pub(super) fn reject_type_change_under_view(&self, table: &Table, at: usize) -> Result<()> {
         self.reject_type_change_under_trigger(table, at)?;
+        self.reject_type_change_under_routine(table, at)?;
         let Some(view) = self.views_of_column(table, at).into_iter().next() else { return Ok(()) };
         let (kind, column) = (view.kind_name(), &table.columns[at].name);
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")

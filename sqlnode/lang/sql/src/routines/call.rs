@@ -36,18 +36,17 @@ pub(crate) fn compile<'r>(routine: &'r Routine, catalog: &Catalog) -> Result<&'r
         return Ok(compiled);
     }
     let compiled = match &routine.body {
-        RoutineBody::Sql(text) => CompiledBody::Sql(split_statements(routine, text)?),
-        RoutineBody::Standard { is_expression, pieces } => {
-            let text = catalog.standard_body_text(pieces);
+        RoutineBody::Sql(text) => CompiledBody::Sql(split_statements(routine, text)?, None),
+        RoutineBody::Pinned(_) | RoutineBody::Standard { .. } => {
+            let body = catalog.unquoted_body(routine).unwrap_or_default();
             let text = match routine.result.as_sql().filter(|ty| **ty != Type::Record && **ty != Type::Void) {
                 // An untyped NULL takes the result's type here, whereas a SELECT would make it text.
-                Some(ty) if *is_expression && text.eq_ignore_ascii_case("null") => {
+                Some(ty) if body.is_expression && body.view.query.eq_ignore_ascii_case("select null") => {
                     format!("SELECT NULL::{}", ty.qualified_name())
                 }
-                _ if *is_expression => format!("SELECT {text}"),
-                _ => text,
+                _ => catalog.view_query(&body.view),
             };
-            CompiledBody::Sql(split_statements(routine, &text)?)
+            CompiledBody::Sql(split_statements(routine, &text)?, Some(body))
         }
         RoutineBody::Plpgsql(text) => {
             let returns = match (routine.returns_set, routine.outputs().next().is_some()) {
@@ -62,7 +61,7 @@ pub(crate) fn compile<'r>(routine: &'r Routine, catalog: &Catalog) -> Result<&'r
             let signature = Signature { name: &routine.name, parameters: &parameters, implicit, returns };
             CompiledBody::Plpgsql(rockpool_plpgsql::parse(text, &signature)?)
         }
-        RoutineBody::Aggregate(_) | RoutineBody::Operator(_) | RoutineBody::Cast(..) => CompiledBody::Sql(vec![]),
+        RoutineBody::Aggregate(_) | RoutineBody::Operator(_) | RoutineBody::Cast(..) => CompiledBody::Sql(vec![], None),
     };
     Ok(routine.compiled.get_or_init(|| Arc::new(compiled)))
 }
@@ -83,8 +82,14 @@ pub(crate) fn call_function(
     let mut result = Shape::of(&types.result);
     result.fields = result.fields.or(types.outputs).or_else(|| function.routine()?.fields.clone());
     let program = match compile(routine, catalog)? {
-        CompiledBody::Sql(statements) => {
-            return run_sql_body(routine, statements, (&function.arguments, arguments), &result, executor);
+        CompiledBody::Sql(statements, body) => {
+            return run_sql_body(
+                routine,
+                (statements, body.as_ref()),
+                (&function.arguments, arguments),
+                &result,
+                executor,
+            );
         }
         CompiledBody::Plpgsql(program) => program,
     };
@@ -107,7 +112,7 @@ pub(crate) fn resume_call(
             CompiledBody::Plpgsql(program) => {
                 Frame::new(program, Some(routine), saved.result.clone(), executor).resume(saved)?
             }
-            CompiledBody::Sql(_) => return Err(SqlError::internal("a SQL procedure was suspended")),
+            CompiledBody::Sql(..) => return Err(SqlError::internal("a SQL procedure was suspended")),
         },
     };
     Ok(if let [Value::Record(outputs)] = &returned[..] { outputs.iter().cloned().collect() } else { vec![] })

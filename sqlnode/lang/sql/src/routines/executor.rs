@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use rockpool_binder::Shape;
+use rockpool_binder::{Shape, SharedBody};
 use rockpool_catalog::Routine;
 use rockpool_catalog::session::{CommandTag, Row};
 use rockpool_parser::FetchDirection;
@@ -24,8 +24,8 @@ pub(crate) struct Request {
     pub(crate) is_dynamic: bool,
     /// True if the visitor of the rows runs further statements.
     pub(crate) is_loop: bool,
-    /// See [`rockpool_binder::Variables::is_pinned`].
-    pub(crate) is_pinned: bool,
+    /// See [`rockpool_binder::Variables::body`].
+    pub(crate) body: Option<SharedBody>,
 }
 
 pub(crate) struct Completed {

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use rockpool_binder::Shape;
+use rockpool_binder::{Shape, SharedBody};
 use rockpool_catalog::session::Row;
-use rockpool_catalog::{Routine, RoutineBody};
+use rockpool_catalog::{PinnedBody, Routine, RoutineBody};
 use rockpool_parser::parse;
 use rockpool_plan::env::value_memory_bytes;
 use rockpool_plpgsql::{Name, NameConflict, Sql};
@@ -17,9 +17,10 @@ use super::executor::{CallMemory, Executor, Request, add_context};
 /// Splits a body into statements, each of which can name the input parameters.
 pub(super) fn split_statements(routine: &Routine, text: &str) -> Result<Vec<Arc<Sql>>> {
     let mut names = Vec::new();
+    let own_name = if let RoutineBody::Pinned(body) = &routine.body { &body.routine_name } else { &routine.name };
     for (slot, input) in routine.inputs().enumerate() {
         let forms =
-            [vec![format!("${}", slot + 1)], vec![input.name.clone()], vec![routine.name.clone(), input.name.clone()]];
+            [vec![format!("${}", slot + 1)], vec![input.name.clone()], vec![own_name.clone(), input.name.clone()]];
         names.extend(
             forms.into_iter().take(if input.name.is_empty() { 1 } else { 3 }).map(|parts| Name { parts, slot }),
         );
@@ -89,7 +90,7 @@ fn result_value(columns: &RecordFields, mut row: Row, result: &Shape, executor: 
 
 pub(super) fn run_sql_body(
     routine: &Routine,
-    statements: &[Arc<Sql>],
+    (statements, body): (&[Arc<Sql>], Option<&Arc<PinnedBody>>),
     (types, arguments): (&[Type], &[Value]),
     result: &Shape,
     executor: &dyn Executor,
@@ -106,7 +107,7 @@ pub(super) fn run_sql_body(
             conflict: NameConflict::UseColumn,
             is_dynamic: false,
             is_loop: false,
-            is_pinned: matches!(routine.body, RoutineBody::Standard { .. }),
+            body: body.cloned().map(SharedBody),
         };
         let completed = executor.run(&request, &mut |columns, row| {
             if number < statements.len() || result.ty == Type::Void {

@@ -212,6 +212,21 @@ fn a_read_only_transaction_allows_only_nested_reads() {
 }
 
 #[test]
+fn an_older_body_keeps_its_calls_and_is_pinned_by_the_first_schema_change() {
+    let mut db = Database::new("INSERT INTO t VALUES (1), (2); CREATE TABLE u (x int)");
+    db.session.set_cluster_version(7);
+    db.check("CREATE FUNCTION tax(numeric) RETURNS int RETURN 10", "");
+    db.check("CREATE FUNCTION f(k int) RETURNS int RETURN (SELECT sum(tax(n)) FROM t WHERE n = k)", "");
+    db.check("CREATE FUNCTION tax(int) RETURNS int RETURN 99; SELECT f(1)", "10");
+    db.check("CREATE FUNCTION broken() RETURNS int RETURN (SELECT x FROM u); ALTER TABLE u DROP x", "");
+    db.session.set_cluster_version(8);
+    db.check("ALTER TABLE t ADD k int; UPDATE t SET k = n; SELECT f(1)", "10");
+    db.check("ALTER TABLE t DROP n", "2BP01");
+    db.check("SELECT broken()", "42703");
+    db.check("ALTER TABLE u ADD x int; INSERT INTO u VALUES (3); SELECT broken()", "3");
+}
+
+#[test]
 fn definitions_need_cluster_version_7() {
     let mut db = Database::new("");
     db.session.set_cluster_version(6);

@@ -56,15 +56,17 @@ fn wrong_kind_error(name: &str, what: &str) -> SqlError {
 }
 
 impl Binder<'_> {
-    /// Returns the routines that a name can mean. In a view, those are the ones that it meant at first.
+    /// Returns the routines that a name can mean. In stored text, those are the ones that it meant at first.
     pub(in crate::bind) fn find_routines(&self, parts: &[String]) -> Vec<Arc<Routine>> {
         let routines = &self.catalog.routines;
-        match (parts, &self.views.expanding) {
+        let on_path = || routines.resolve(parts, &self.search_path()).into_iter().cloned().collect();
+        match (parts, self.views.pinned()) {
             _ if routines.is_empty() => vec![],
             ([name], _) if SPECIAL_CALLS.contains(&name.as_str()) => vec![],
-            ([name], _) if self.has_pinned_names() && function_exists(name) => vec![],
+            // Only a call that is written as `row.f` has no schema there.
+            ([name], _) if self.views.is_partly_pinned() && !function_exists(name) => on_path(),
             (_, Some(view)) => view.routines_named(parts).filter_map(|id| routines.by_id(id).cloned()).collect(),
-            (_, None) => routines.resolve(parts, &self.search_path()).into_iter().cloned().collect(),
+            (_, None) => on_path(),
         }
     }
 

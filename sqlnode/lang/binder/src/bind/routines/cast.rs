@@ -10,14 +10,13 @@ use crate::bind::Binder;
 use crate::bind::user_type::without_domain;
 
 impl Binder<'_> {
-    /// Returns the cast that applies in a context. A view uses only those that it used at first.
+    /// Returns the cast that applies in a context. Stored text uses only those that it used at first.
     pub(in crate::bind) fn find_user_cast(&self, from: &Type, to: &Type, context: CastContext) -> Option<Arc<Routine>> {
         let routines = Some(&self.catalog.routines).filter(|routines| routines.has_operators_or_casts())?;
         let cast = routines.cast(from.without_domain().oid(), to.without_domain().oid())?;
         let RoutineBody::Cast(needed, _) = cast.body else { return None };
         let applies = needed <= context;
-        let is_known =
-            self.views.expanding.as_ref().is_none_or(|view| view.routines_named(&[]).any(|id| id == cast.id));
+        let is_known = self.views.pinned().is_none_or(|view| view.routines_named(&[]).any(|id| id == cast.id));
         (applies && is_known).then(|| Arc::clone(cast))
     }
 

@@ -31,14 +31,13 @@ fn resolve_built_in(name: &[String], types: &[Type]) -> Result<ResolvedFunction>
 impl Binder<'_> {
     fn find_operators(&self, name: &[String]) -> Vec<Arc<Routine>> {
         let routines = &self.catalog.routines;
-        match &self.views.expanding {
+        match self.views.pinned() {
             Some(view) => view
                 .routines_named(name)
                 .filter_map(|id| routines.by_id(id))
                 .filter(|it| it.kind == RoutineKind::Operator)
                 .cloned()
                 .collect(),
-            None if self.has_pinned_names() => vec![],
             None => {
                 routines.resolve_as(RoutineKind::Operator, name, &self.search_path()).into_iter().cloned().collect()
             }

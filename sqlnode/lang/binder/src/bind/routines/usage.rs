@@ -37,6 +37,8 @@ pub struct RoutineContext {
     /// The routine that the name at each position of the text calls, or the relation that it reads.
     pub name_sites: BTreeMap<usize, u32>,
     pub uses_operator_or_cast: bool,
+    /// Set while a body is pinned.
+    pub(super) notes: Option<std::cell::RefCell<super::body::BodyNotes>>,
     /// What the statement whose target is being bound does.
     pub(in crate::bind) event: Option<TriggerEvent>,
 }

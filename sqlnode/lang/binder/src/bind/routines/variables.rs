@@ -27,8 +27,8 @@ pub struct Variables {
     pub names: Vec<Name>,
     pub shapes: Vec<Shape>,
     pub conflict: NameConflict,
-    /// True in a stored `RETURN` or `BEGIN ATOMIC` body, where all but the built-in objects have qualified names.
-    pub is_pinned: bool,
+    /// The `RETURN` or `BEGIN ATOMIC` body that the statement is part of.
+    pub body: Option<super::SharedBody>,
 }
 
 impl Shape {
@@ -110,13 +110,18 @@ impl Variables {
 
 impl Binder<'_> {
     pub fn set_variables(&mut self, variables: Variables) {
+        self.views.body = variables.body.clone().map(|body| body.0);
         for (number, (name, shape)) in variables.names.iter().zip(&variables.shapes).enumerate() {
             let Some(fields) = &shape.fields else { continue };
+            let known = self.known_field_count(&shape.ty).unwrap_or(fields.len());
             let column = |(at, (field, ty)): (usize, &(String, Type))| ScopeColumn {
                 value: Some(Arc::new(field_of(number, &shape.ty, at, ty))),
                 ..ScopeColumn::new(field, self.new_column_id(), ty.clone())
             };
-            let row = ScopeTable { columns: fields.iter().enumerate().map(column).collect(), ..ScopeTable::default() };
+            let row = ScopeTable {
+                columns: fields.iter().take(known).enumerate().map(column).collect(),
+                ..ScopeTable::default()
+            };
             self.routines.rows.insert(name.parts.clone(), row);
         }
         self.routines.variables = Some(variables);
@@ -127,13 +132,11 @@ impl Binder<'_> {
         self.routines.variables.as_ref().filter(|_| self.views.expanding.is_none())
     }
 
-    pub(in crate::bind) fn has_pinned_names(&self) -> bool {
-        self.variables().is_some_and(|it| it.is_pinned)
-    }
-
     /// Returns what `name.*` stands for, if the name is that of a row variable.
     pub(in crate::bind) fn row_variable(&self, parts: &[String]) -> Option<&ScopeTable> {
-        self.variables().and(self.routines.rows.get(parts))
+        let variables = self.variables()?;
+        self.note_type_use(&variables.shapes[variables.position(parts)?].ty, None);
+        self.routines.rows.get(parts)
     }
 
     pub(in crate::bind) fn bind_transition_table(

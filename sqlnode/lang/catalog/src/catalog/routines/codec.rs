@@ -3,6 +3,7 @@
 use rockpool_types::func::Volatility;
 use rockpool_types::{CastContext, Result, SqlError};
 
+use super::pinned::{NameSite, PinnedBody, SiteKind};
 use super::routine::{
     Aggregate, AggregateMode, Operator, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind,
     RoutineOptions, SupportFunction,
@@ -10,13 +11,21 @@ use super::routine::{
 use super::trigger::{Trigger, TriggerEvent, TriggerMode, TriggerTiming};
 use super::types::{PSEUDO_TYPES, RoutineType};
 use crate::catalog::codec::{read_expression, write_expression};
-use crate::catalog::{Deferral, Reader, Writer};
+use crate::catalog::{Deferral, Reader, View, Writer};
 
 const KINDS: [RoutineKind; 5] =
     [RoutineKind::Function, RoutineKind::Procedure, RoutineKind::Aggregate, RoutineKind::Operator, RoutineKind::Cast];
 const CAST_CONTEXTS: [CastContext; 3] = [CastContext::Implicit, CastContext::Assignment, CastContext::Explicit];
 const PARAMETER_MODES: [ParameterMode; 5] =
     [ParameterMode::In, ParameterMode::Out, ParameterMode::InOut, ParameterMode::Variadic, ParameterMode::Table];
+const SITE_KINDS: [SiteKind; 6] = [
+    SiteKind::Target,
+    SiteKind::Column,
+    SiteKind::Constraint,
+    SiteKind::Parameter,
+    SiteKind::OwnName,
+    SiteKind::Arbiter,
+];
 const VOLATILITIES: [Volatility; 3] = [Volatility::Immutable, Volatility::Stable, Volatility::Volatile];
 const TRIGGER_MODES: [TriggerMode; 4] =
     [TriggerMode::Origin, TriggerMode::Disabled, TriggerMode::Replica, TriggerMode::Always];
@@ -29,6 +38,8 @@ const TAG_STANDARD: u8 = 2;
 const TAG_AGGREGATE: u8 = 3;
 const TAG_OPERATOR: u8 = 4;
 const TAG_CAST: u8 = 5;
+/// Needs cluster version 8.
+const TAG_PINNED: u8 = 6;
 
 fn damaged_error() -> SqlError {
     SqlError::corrupted("a routine or trigger in the catalog is damaged")
@@ -99,6 +110,42 @@ fn read_aggregate_mode(r: &mut Reader<'_>) -> Result<AggregateMode> {
     })
 }
 
+fn write_pinned(w: &mut Writer, body: &PinnedBody) {
+    w.write_text(&body.routine_name);
+    w.write_bool(body.is_expression);
+    body.view.write(w);
+    w.write_count(body.view.collations.len());
+    for (written, id) in &body.view.collations {
+        write_list(w, written, |w, part| w.write_text(part));
+        w.write_u32(*id);
+    }
+    w.write_count(body.sites.len());
+    for ((start, end), sites) in &body.sites {
+        [start, end].iter().for_each(|at| w.write_count(**at));
+        write_list(w, sites, |w, site| {
+            write_choice(w, &SITE_KINDS, &site.kind);
+            [&site.qualifier, &site.name].iter().for_each(|text| w.write_text(text));
+            [site.object, site.number].iter().for_each(|number| w.write_u32(*number));
+        });
+    }
+}
+
+fn read_pinned(r: &mut Reader<'_>) -> Result<PinnedBody> {
+    let site = |r: &mut Reader<'_>| {
+        Ok(NameSite {
+            kind: *read_choice(r, &SITE_KINDS)?,
+            qualifier: r.read_text()?,
+            name: r.read_text()?,
+            object: r.read_u32()?,
+            number: r.read_u32()?,
+        })
+    };
+    let (routine_name, is_expression, mut view) = (r.read_text()?, r.read_bool()?, View::read(r)?);
+    view.collations.extend(r.read_list(|r| Ok((r.read_list(Reader::read_text)?, r.read_u32()?)))?);
+    let sites = r.read_list(|r| Ok(((r.read_count()?, r.read_count()?), r.read_list(site)?)))?.into_iter().collect();
+    Ok(PinnedBody { routine_name, is_expression, is_complete: true, view, sites })
+}
+
 fn write_body(w: &mut Writer, body: &RoutineBody) {
     match body {
         RoutineBody::Sql(text) | RoutineBody::Plpgsql(text) => {
@@ -112,6 +159,10 @@ fn write_body(w: &mut Writer, body: &RoutineBody) {
                 w.write_text(text);
                 w.write_u32(*id);
             });
+        }
+        RoutineBody::Pinned(body) => {
+            w.write_byte(TAG_PINNED);
+            write_pinned(w, body);
         }
         RoutineBody::Aggregate(aggregate) => {
             w.write_byte(TAG_AGGREGATE);
@@ -146,6 +197,7 @@ fn read_body(r: &mut Reader<'_>) -> Result<RoutineBody> {
             is_expression: r.read_bool()?,
             pieces: r.read_list(|r| Ok((r.read_text()?, r.read_u32()?)))?,
         },
+        TAG_PINNED => RoutineBody::Pinned(read_pinned(r)?.into()),
         TAG_AGGREGATE => RoutineBody::Aggregate(Box::new(Aggregate {
             plain: read_aggregate_mode(r)?,
             moving: r.read_optional(|r| Ok((read_aggregate_mode(r)?, read_support(r)?)))?,

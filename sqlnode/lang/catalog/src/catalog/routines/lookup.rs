@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rockpool_types::{Type, quote_identifier};
+use rockpool_types::Type;
 
 use super::routine::{Routine, RoutineKind};
 use super::trigger::Trigger;
@@ -54,6 +54,11 @@ impl Routines {
 
     pub fn by_id(&self, id: u32) -> Option<&Arc<Routine>> {
         self.by_id.get(&id)
+    }
+
+    /// Returns the callable routines of this name, in all schemas.
+    pub fn named(&self, name: &str) -> &[Arc<Routine>] {
+        self.by_name.get(name).map_or(&[], Vec::as_slice)
     }
 
     pub fn callable(&self) -> impl Iterator<Item = &Arc<Routine>> {
@@ -121,24 +126,6 @@ impl Catalog {
             && self.routines.by_id(id).is_none()
             && self.type_by_oid(id).is_none()
             && self.name_by_id(id).is_none()
-    }
-
-    /// Returns the text of a `RETURN` or `BEGIN ATOMIC` body, with the present qualified names. A piece is a constant that
-    /// names its object, or else the text before that name.
-    pub fn standard_body_text(&self, pieces: &[(String, u32)]) -> String {
-        let name = |id: u32| match self
-            .routines
-            .by_id(id)
-            .map(|it| (&it.schema[..], &it.name[..]))
-            .or_else(|| self.name_by_id(id))
-        {
-            Some((schema, name)) => format!("{}.{}", quote_identifier(schema), quote_identifier(name)),
-            None => self.type_by_oid(id).map(|ty| ty.qualified_name()).unwrap_or_default(),
-        };
-        pieces
-            .iter()
-            .map(|(text, id)| self.current_constant(text, *id).unwrap_or_else(|| text.clone() + &name(*id)))
-            .collect()
     }
 
     pub fn trigger_row_type(&self, table: &Table) -> Type {

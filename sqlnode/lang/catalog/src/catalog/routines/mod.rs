@@ -3,6 +3,7 @@
 mod codec;
 mod inherited;
 mod lookup;
+mod pinned;
 mod routine;
 mod storage;
 mod trigger;
@@ -10,6 +11,7 @@ mod types;
 
 pub use inherited::TableTrigger;
 pub use lookup::{INLINE_BLOCK_OID, Routines};
+pub use pinned::{NameSite, NameSites, PinnedBody, SiteKind};
 pub use routine::{
     Aggregate, AggregateMode, CompiledBody, Operator, Parallel, Parameter, ParameterMode, Routine, RoutineBody,
     RoutineKind, RoutineOptions, SupportFunction,

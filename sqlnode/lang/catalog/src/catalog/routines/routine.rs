@@ -7,6 +7,7 @@ use rockpool_plpgsql::{Program, Sql};
 use rockpool_types::func::{RecordFields, Volatility};
 use rockpool_types::{CastContext, Type};
 
+use super::pinned::PinnedBody;
 use super::types::{Polymorphism, RoutineType};
 use crate::catalog::StoredExpr;
 
@@ -101,7 +102,10 @@ pub enum ParameterMode {
 pub enum RoutineBody {
     Sql(String),
     Plpgsql(String),
-    /// `RETURN` or `BEGIN ATOMIC`. Each piece of text is followed by the name of the object with that OID, if any.
+    /// `RETURN` or `BEGIN ATOMIC`.
+    Pinned(Arc<PinnedBody>),
+    /// The same below cluster version 8. A piece is a constant that names the object with that OID, or else the text
+    /// before that object's name.
     Standard {
         is_expression: bool,
         pieces: Vec<(String, u32)>,
@@ -158,7 +162,7 @@ pub enum SupportFunction {
 
 #[derive(Debug)]
 pub enum CompiledBody {
-    Sql(Vec<Arc<Sql>>),
+    Sql(Vec<Arc<Sql>>, Option<Arc<PinnedBody>>),
     Plpgsql(Program),
 }
 
@@ -225,7 +229,7 @@ impl Routine {
 
     pub fn language(&self) -> &'static str {
         match self.body {
-            RoutineBody::Sql(_) | RoutineBody::Standard { .. } => "sql",
+            RoutineBody::Sql(_) | RoutineBody::Pinned(_) | RoutineBody::Standard { .. } => "sql",
             RoutineBody::Plpgsql(_) => "plpgsql",
             RoutineBody::Aggregate(_) | RoutineBody::Operator(_) | RoutineBody::Cast(..) => "internal",
         }
@@ -275,8 +279,12 @@ impl Routine {
             .chain(self.aggregate().into_iter().flat_map(Aggregate::modes).map(|it| &it.state));
         let mut found: Vec<u32> = types.filter_map(|ty| Some(ty.as_sql()?.user_defined()?.oid)).collect();
         found.extend(self.parameters.iter().flat_map(|it| &it.default).flat_map(StoredExpr::dependencies));
-        if let RoutineBody::Standard { pieces, .. } = &self.body {
-            found.extend(pieces.iter().map(|(_, id)| *id).filter(|id| *id != 0));
+        match &self.body {
+            RoutineBody::Pinned(body) => found.extend(body.view.dependencies()),
+            RoutineBody::Standard { pieces, .. } => {
+                found.extend(pieces.iter().map(|(_, id)| *id).filter(|id| *id != 0))
+            }
+            _ => {}
         }
         found.extend(
             self.support_functions()
@@ -294,7 +302,9 @@ impl Routine {
             }
             RoutineBody::Operator(operator) => vec![&operator.function],
             RoutineBody::Cast(_, function) => function.iter().collect(),
-            RoutineBody::Sql(_) | RoutineBody::Plpgsql(_) | RoutineBody::Standard { .. } => vec![],
+            RoutineBody::Sql(_) | RoutineBody::Plpgsql(_) | RoutineBody::Pinned(_) | RoutineBody::Standard { .. } => {
+                vec![]
+            }
         }
     }
 }

@@ -134,8 +134,7 @@ impl Ddl<'_> {
         if binder.collations.named.values().any(|id| self.catalog.collations.contains_key(id)) {
             return Err(SqlError::unsupported("a user-defined collation in a policy"));
         }
-        let (query, constants) =
-            pin_query(statement.source(), binder.take_session_literals(), &mut sources, self.runtime)?;
+        let (query, constants) = pin_query(statement.source(), &mut binder, &mut sources, self.runtime)?;
         if sources.len() == 1
             && let Ok(bound) = self.binder().bind_stored_expr(ast, Some(table), &Type::Bool)
             && !bound.any_subexpr(&|part| matches!(part, Expr::Subquery(_) | Expr::Sequence { .. }))

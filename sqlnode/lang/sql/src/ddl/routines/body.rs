@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, Range};
 
-use rockpool_binder::{Binder, Shape, Variables, bind_variable_type};
+use rockpool_binder::{Binder, Shape, bind_variable_type};
 use rockpool_catalog::{CompiledBody, Routine, RoutineBody};
 use rockpool_parser::name::{array_element, case_fold_ident, name_parts};
 use rockpool_parser::{RoutineOption, Statement, StatementKind, SyntaxTree, parse, parse_one, tokenize};
 use rockpool_plan::env::Runtime;
-use rockpool_plpgsql::{NameConflict, Sql};
+use rockpool_plpgsql::Sql;
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, Visit, Visitor};
 
 use super::create::definition_error;
+use super::pin::{parameters_of, pin_body, stores_pinned_bodies};
 use crate::ddl::Ddl;
 use crate::ddl::literals::{checks_bodies, pin_literals};
 use crate::routines::{check_result_columns, compile};
@@ -157,13 +158,7 @@ fn check_statements(
             _ => return Ok(vec![]),
         };
         let mut binder = Binder::new(runtime.catalog, runtime.session, runtime, statement.source(), &[]);
-        let shapes = sql.names.iter().map(|name| Shape::of(&inputs[name.slot])).collect();
-        binder.set_variables(Variables {
-            names: sql.names.clone(),
-            shapes,
-            conflict: NameConflict::UseColumn,
-            is_pinned: false,
-        });
+        binder.set_variables(parameters_of(sql, &inputs));
         if is_standard {
             binder.track_literals();
         }
@@ -202,6 +197,9 @@ impl Ddl<'_> {
                 Some((first, _)) if *is_expression => *first = first.trim_start_matches("SELECT ").to_owned(),
                 Some(_) => pieces.push((";".to_owned(), 0)),
                 None => {}
+            }
+            if stores_pinned_bodies(self.runtime) {
+                *routine = pin_body(routine, self.runtime)?;
             }
         }
         Ok(())
@@ -254,7 +252,7 @@ impl Ddl<'_> {
         }
         let runtime = Runtime::new(&catalog, &session, &[]);
         let program = match compile(routine, &catalog)? {
-            CompiledBody::Sql(statements) => return check_statements(routine, statements, &runtime),
+            CompiledBody::Sql(statements, _) => return check_statements(routine, statements, &runtime),
             CompiledBody::Plpgsql(program) => program,
         };
         program.types.iter().try_for_each(|ty| bind_variable_type(ty, &runtime).map(drop))?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use rockpool_catalog::{Catalog, Table};
+use rockpool_catalog::{Catalog, Table, View};
 use rockpool_types::{Result, SqlError, SqlState};
 
 use crate::ddl::Ddl;
@@ -51,6 +51,35 @@ impl Ddl<'_> {
             going.push(trigger.id);
         }
         Ok(!going.is_empty())
+    }
+
+    /// Drops the routines whose bodies use an object that is being dropped. Without `cascade`, fails if there are any.
+    pub(in crate::ddl) fn drop_routines_using(
+        &mut self,
+        (noun, name): (&str, &str),
+        uses: impl Fn(&View) -> bool,
+        cascade: bool,
+    ) -> Result<()> {
+        for (routine, _) in self.catalog.pinned_bodies().filter(|(_, body)| uses(body)) {
+            let shown = format!("{} {}", routine.kind.name(), routine.name);
+            if !cascade {
+                return Err(dependent_objects_error(noun, name, format!("{shown} depends on {noun} {name}")));
+            }
+            self.forbid_job();
+            self.notice_cascade_to(shown);
+            self.drop_routines(&[routine.id], true)?;
+        }
+        Ok(())
+    }
+
+    pub(in crate::ddl) fn reject_type_change_under_routine(&self, table: &Table, at: usize) -> Result<()> {
+        let Some((routine, _)) = self.catalog.pinned_bodies().find(|(_, body)| body.reads_column(table.id, at)) else {
+            return Ok(());
+        };
+        let detail =
+            format!("{} {} depends on column \"{}\"", routine.kind.name(), routine.name, table.columns[at].name);
+        let message = "cannot alter type of a column used by a function or procedure";
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
     }
 
     pub(in crate::ddl) fn drop_triggers_of_column(&mut self, table: &Table, at: usize, cascade: bool) -> Result<()> {

@@ -8,7 +8,9 @@ mod cast;
 mod create;
 mod dependents;
 mod operator;
+mod pin;
 mod trigger;
 
 pub(super) use dependents::find_routine_dependent;
+pub(super) use pin::pin_older_bodies;
 pub(super) use trigger::forget_modes_of_former_partitions;

@@ -139,6 +139,7 @@ impl Host<'_, '_> {
             self.state.root,
             self.state.next_statement_number(),
         );
+        crate::ddl::check_truncate(&prepared.statement, &prepared.catalog, store, runtime)?;
         exec::fire_truncate_triggers(truncated, TriggerTiming::Before, store, &triggers)?;
         if prepared.is_stale(store)? {
             return Err(SqlError::unsupported("a schema change in a BEFORE TRUNCATE trigger"));

@@ -140,7 +140,7 @@ impl Planner<'_> {
             names: request.sql.names.clone(),
             shapes: request.shapes.clone(),
             conflict: request.conflict,
-            is_pinned: request.is_pinned,
+            body: request.body.clone(),
         };
         let key = parsed.is_none().then(|| PlanKey {
             variables: Some(variables.clone()),

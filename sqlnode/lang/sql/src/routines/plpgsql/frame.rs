@@ -102,7 +102,7 @@ impl<'a> Frame<'a> {
             conflict: self.conflict,
             is_dynamic: false,
             is_loop: false,
-            is_pinned: false,
+            body: None,
         }
     }
 

@@ -29,7 +29,7 @@ impl Frame<'_> {
             conflict: self.conflict,
             is_dynamic: true,
             is_loop: false,
-            is_pinned: false,
+            body: None,
         })
     }
 

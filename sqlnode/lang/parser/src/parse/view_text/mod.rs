@@ -3,6 +3,9 @@
 //! The result is the text that the user wrote, edited so that it means the same under today's catalog and the reader's
 //! search path. A dump recreates the view from it.
 
+mod body;
+mod calls;
+
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
 
@@ -11,6 +14,7 @@ use rockpool_types::{CatalogLookup, Result, quote_identifier};
 use sqlparser::ast::{self, Ident, JoinConstraint, JoinOperator, SelectItem, TableFactor, Visit, Visitor};
 use sqlparser::tokenizer::Token;
 
+pub use self::{body::render_body, calls::record_call_sites};
 use super::{Source, parse_one, tokenize};
 use crate::name::{array_element, case_fold_ident, name_parts};
 
@@ -55,16 +59,43 @@ struct Mentions {
     qualified_columns: Vec<Vec<Ident>>,
     /// True if `*` or NATURAL makes the meaning depend on which columns a table has.
     has_implicit_columns: bool,
+    /// True if the next select list is that of EXISTS, which ignores it.
+    is_in_exists: bool,
     /// The WITH queries of each enclosing query, and how many of them are in scope.
     scopes: Vec<(Vec<String>, usize)>,
     cte_names: BTreeSet<String>,
     types: Vec<ast::DataType>,
     calls: Vec<ast::ObjectName>,
     collations: Vec<ast::ObjectName>,
+    /// The names of the columns and functions that a result column or a FROM item is named after.
+    labels: Vec<Ident>,
+}
+
+impl Mentions {
+    fn add_labels(&mut self, items: &[SelectItem]) {
+        self.labels.extend(items.iter().filter_map(|item| match item {
+            SelectItem::UnnamedExpr(ast::Expr::Identifier(name)) => Some(name.clone()),
+            SelectItem::UnnamedExpr(ast::Expr::CompoundIdentifier(parts)) => parts.last().cloned(),
+            SelectItem::UnnamedExpr(ast::Expr::Function(call)) if call.over.is_none() && call.filter.is_none() => {
+                call.name.0.last()?.as_ident().cloned()
+            }
+            _ => None,
+        }));
+    }
 }
 
 impl Visitor for Mentions {
     type Break = ();
+
+    fn pre_visit_statement(&mut self, statement: &ast::Statement) -> ControlFlow<()> {
+        if let ast::Statement::Insert(ast::Insert { returning: Some(items), .. })
+        | ast::Statement::Update(ast::Update { returning: Some(items), .. })
+        | ast::Statement::Delete(ast::Delete { returning: Some(items), .. }) = statement
+        {
+            self.add_labels(items);
+        }
+        ControlFlow::Continue(())
+    }
 
     fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
         let ctes = query.with.iter().flat_map(|with| &with.cte_tables);
@@ -90,8 +121,10 @@ impl Visitor for Mentions {
                     if *on == JoinConstraint::Natural)
         };
         let is_star = |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
-        self.has_implicit_columns |=
-            select.projection.iter().any(is_star) || select.from.iter().flat_map(|item| &item.joins).any(is_natural);
+        self.add_labels(&select.projection);
+        let is_ignored = std::mem::take(&mut self.is_in_exists) && select.distinct.is_none();
+        self.has_implicit_columns |= (!is_ignored && select.projection.iter().any(is_star))
+            || select.from.iter().flat_map(|item| &item.joins).any(is_natural);
         ControlFlow::Continue(())
     }
 
@@ -102,6 +135,9 @@ impl Visitor for Mentions {
         if let TableFactor::Table { alias: Some(alias), .. } | TableFactor::Function { alias: Some(alias), .. } = factor
         {
             self.types.extend(alias.columns.iter().filter_map(|column| column.data_type.clone()));
+        }
+        if let TableFactor::Table { name, alias: None, args: Some(_), with_ordinality: false, .. } = factor {
+            self.labels.extend(name.0.last().and_then(|part| part.as_ident()).cloned());
         }
         if let TableFactor::Table { name, alias, args: None, .. } = factor {
             let parts = name_parts(name).unwrap_or_default();
@@ -119,6 +155,9 @@ impl Visitor for Mentions {
         }
         if let ast::Expr::Cast { data_type, .. } | ast::Expr::TypedString(ast::TypedString { data_type, .. }) = expr {
             self.types.push(data_type.clone());
+        }
+        if let ast::Expr::Exists { subquery, .. } = expr {
+            self.is_in_exists = subquery.with.is_none() && matches!(*subquery.body, ast::SetExpr::Select(_));
         }
         if let ast::Expr::Collate { collation, .. } = expr {
             self.collations.push(collation.clone());
@@ -140,6 +179,10 @@ struct Renderer<'a> {
     tokens: Vec<(Token, Range<usize>)>,
     mentions: Mentions,
     edits: Vec<Edit>,
+    /// The positions of the opening parentheses in `tokens`.
+    parentheses: Vec<usize>,
+    /// True if names have their schema whatever the search path is.
+    qualifies: bool,
 }
 
 pub fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup: &dyn CatalogLookup) -> Result<String> {
@@ -147,27 +190,11 @@ pub fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup: &dyn C
     let (statement, mut mentions) = (parse_one(&text)?, Mentions::default());
     let query = statement.as_query()?;
     let _ = query.visit(&mut mentions);
-    let (source, tokens) = (statement.source(), tokenize(&text)?);
-    let mut renderer = Renderer { catalog, lookup, view, source, tokens, mentions, edits: vec![] };
+    let mut renderer = Renderer { mentions, ..Renderer::new(catalog, lookup, view, statement.source())? };
     let names: Vec<String> = table.visible_columns().map(|(_, column)| column.name.clone()).collect();
     let has_names = renderer.edit_select_list(query, &names) || names == view.names;
-    for (name, alias) in std::mem::take(&mut renderer.mentions.relations) {
-        renderer.edit_relation(&name, alias.as_ref());
-    }
-    for name in std::mem::take(&mut renderer.mentions.calls) {
-        renderer.edit_call(&name);
-    }
-    let mut seen = BTreeSet::new();
-    for ty in std::mem::take(&mut renderer.mentions.types) {
-        let has_place = matches!(array_element(&ty).unwrap_or(&ty), ast::DataType::Custom(..));
-        if !has_place && !seen.insert(crate::name::written_type_name(&ty)) {
-            continue;
-        }
-        renderer.edit_type(&ty);
-    }
-    for name in std::mem::take(&mut renderer.mentions.collations) {
-        renderer.edit_collation(&name);
-    }
+    renderer.edit_mentions();
+    renderer.edit_row_calls(&renderer.mentions.labels.iter().map(|name| renderer.range_of(name).end).collect());
     for at in (2..renderer.tokens.len()).filter(|_| catalog.routines.has_operators_or_casts()) {
         renderer.edit_operator(at);
     }
@@ -181,6 +208,37 @@ pub fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup: &dyn C
 }
 
 impl<'a> Renderer<'a> {
+    fn new(catalog: &'a Catalog, lookup: &'a dyn CatalogLookup, view: &'a View, source: &'a Source) -> Result<Self> {
+        let (tokens, mentions) = (tokenize(source.text())?, Mentions::default());
+        let parentheses = (0..tokens.len()).filter(|at| tokens[*at].0 == Token::LParen).collect();
+        Ok(Renderer { catalog, lookup, view, source, tokens, mentions, edits: vec![], parentheses, qualifies: false })
+    }
+
+    fn edit_mentions(&mut self) {
+        for (name, alias) in std::mem::take(&mut self.mentions.relations) {
+            self.edit_relation(&name, alias.as_ref());
+        }
+        for name in std::mem::take(&mut self.mentions.calls) {
+            self.edit_call(&name);
+        }
+        let mut seen = BTreeSet::new();
+        for ty in std::mem::take(&mut self.mentions.types) {
+            let has_place = matches!(array_element(&ty).unwrap_or(&ty), ast::DataType::Custom(..));
+            if !has_place && !seen.insert(crate::name::written_type_name(&ty)) {
+                continue;
+            }
+            self.edit_type(&ty);
+        }
+        for name in std::mem::take(&mut self.mentions.collations) {
+            self.edit_collation(&name);
+        }
+    }
+
+    /// Returns the position of the first token that starts at this byte or later.
+    fn token_at(&self, offset: usize) -> usize {
+        self.tokens.partition_point(|(_, range)| range.start < offset)
+    }
+
     fn range_of(&self, ident: &Ident) -> Range<usize> {
         self.source.byte_offset(ident.span.start)..self.source.byte_offset(ident.span.end)
     }
@@ -252,14 +310,6 @@ impl<'a> Renderer<'a> {
         true
     }
 
-    /// Replaces the name of a user-defined function with its present one.
-    fn edit_call(&mut self, name: &ast::ObjectName) -> Option<()> {
-        let id = self.view.routines_named(&name_parts(name).ok()?).next()?;
-        let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
-        self.edits.push((range, self.lookup.function_name(id)?));
-        Some(())
-    }
-
     /// Qualifies a token with its present schema, if it names a user-defined operator.
     fn edit_operator(&mut self, at: usize) -> Option<()> {
         let [(earlier, qualifier), (before, _), (token, range)] = &self.tokens[at - 2..=at] else { return None };
@@ -289,7 +339,11 @@ impl<'a> Renderer<'a> {
     fn edit_type(&mut self, ty: &ast::DataType) -> Option<()> {
         let parts = crate::name::written_type_name(ty);
         let source = self.view.type_sources().find(|source| source.written[1..] == parts)?;
-        let present = self.lookup.user_type_name(source.id)?;
+        let present = if self.qualifies {
+            self.catalog.qualified_name_by_id(source.id)?
+        } else {
+            self.lookup.user_type_name(source.id)?
+        };
         if let ast::DataType::Custom(name, _) = array_element(ty).unwrap_or(ty) {
             let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
             self.edits.push((range, present));
@@ -322,7 +376,7 @@ impl<'a> Renderer<'a> {
         let source = self.source_named(name)?;
         let (first, last) = (name.0.first()?.as_ident()?, name.0.last()?.as_ident()?);
         let ((schema, current), written) = (self.catalog.name_by_id(source.id)?, case_fold_ident(last));
-        let mut text = match self.mentions.cte_names.contains(current) {
+        let mut text = match self.qualifies || self.mentions.cte_names.contains(current) {
             true => format!("{}.{}", quote_identifier(schema), quote_identifier(current)),
             false => self.lookup.relation_name(source.id)?,
         };
@@ -334,7 +388,13 @@ impl<'a> Renderer<'a> {
             && !columns.iter().map(|(at, it)| (*at, &it.name)).eq(source.columns.iter().map(|(at, name)| (*at, name)));
         let needs_subquery =
             changed && (self.mentions.has_implicit_columns || alias.is_some_and(|it| !it.columns.is_empty()));
+        let before = self.tokens[..self.token_at(self.range_of(first).start)].last().cloned();
+        let keyword = |word| before.clone().filter(|(token, _)| is_keyword(token, &[word])).map(|(_, range)| range);
         if needs_subquery {
+            if let Some(range) = keyword("ONLY") {
+                self.edits.push((range, String::new()));
+                text.insert_str(0, "ONLY ");
+            }
             let item = |(at, old): &(usize, String)| match columns.iter().find(|(position, _)| position == at) {
                 Some((_, column)) => labelled(&column.name, old),
                 None => format!("NULL AS {}", quote_identifier(old)),
@@ -357,6 +417,10 @@ impl<'a> Renderer<'a> {
                 self.remove_schema_of_columns(&written, None);
             }
             None => self.remove_schema_of_columns(&written, Some(schema)),
+        }
+        // `TABLE name` takes neither a subquery nor an alias.
+        if let Some(range) = keyword("TABLE").filter(|_| changed || current != written) {
+            self.edits.push((range, "SELECT * FROM".to_owned()));
         }
         self.edits.push((self.range_of(first).start..self.range_of(last).end, text));
         Some(())
