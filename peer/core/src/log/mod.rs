@@ -154,6 +154,8 @@ pub struct MessageLog {
     sweeps: BTreeMap<RetentionScope, RetentionSweep>,
     clock: HybridClock,
     pub(crate) clock_doubt: ClockDoubt,
+    /// The latest date that any entry has.
+    pub(crate) latest_date_ms: u64,
     /// Our own entries up to this counter are durable.
     own_durable: u64,
     pub(crate) quota: LogQuota,
@@ -208,6 +210,7 @@ impl MessageLog {
             sweeps: BTreeMap::new(),
             clock: HybridClock::default(),
             clock_doubt: ClockDoubt::default(),
+            latest_date_ms: 0,
             own_durable: 0,
             quota: LogQuota::default(),
             keep_from: 0,
@@ -286,6 +289,7 @@ impl MessageLog {
         body: Body,
     ) -> Arc<StoredEntry> {
         let wall_ms = self.clock_doubt.true_ms.filter(|_| self.has_retention()).unwrap_or(wall_ms);
+        let wall_ms = wall_ms.max(self.clock_doubt.earliest_ms);
         let chain = self.chains.entry(self.me).or_default();
         let counter = chain.last_counter() + 1;
         // Use a zero hash if our previous entry's hash is unknown, which happens only if no device returned the end of
@@ -487,6 +491,8 @@ impl MessageLog {
 
     /// Adds the next entry of a chain to the in-memory indexes.
     fn index(&mut self, entry: &StoredEntry, has_body: bool, bytes: u32, wall_ms: u64) {
+        let wall_ms = wall_ms.max(self.clock_doubt.earliest_ms);
+        self.latest_date_ms = self.latest_date_ms.max(entry.header.wall_ms);
         let id = entry.id;
         let floor = self.chains.entry(id.device).or_default().leaps.floor_for(entry.sort_time(u64::MAX).0);
         let place = self.choose_place(entry, floor, wall_ms);
@@ -574,6 +580,7 @@ impl MessageLog {
 
     /// Advances the wall clock, and re-sorts entries whose future timestamps have become plausible.
     pub(crate) fn set_time(&mut self, wall_ms: u64) {
+        let wall_ms = wall_ms.max(self.clock_doubt.earliest_ms);
         for _ in 0..RESORTS_PER_CALL {
             let Some((at, id)) = self.ahead.first().copied().filter(|(at, _)| *at <= wall_ms) else { return };
             self.ahead.remove(&(at, id));

@@ -33,8 +33,8 @@ impl ClockCheck {
         self.heard = Some(Now { time, wall_ms });
     }
 
-    /// `ledger_ms` is the time of the newest commit, if the pool has a ledger.
-    pub(super) fn doubt(&self, now: Now, ledger_ms: Option<u64>, is_attached: bool) -> ClockDoubt {
+    /// `ledger_ms` is the time of the newest commit, if the pool has a ledger. `devices_ms` is the latest that a device stated.
+    pub(super) fn doubt(&self, now: Now, ledger_ms: Option<u64>, devices_ms: u64, is_attached: bool) -> ClockDoubt {
         let heard_ms =
             self.heard.map(|heard| heard.wall_ms.saturating_add(now.time.since(heard.time).as_millis() as u64));
         let (other_ms, lead_ms_max) = match (heard_ms, ledger_ms) {
@@ -44,7 +44,13 @@ impl ClockCheck {
         };
         // To a clock that is far behind, new entries have no plausible date, and would look older than any rule.
         let is_far_behind = other_ms.saturating_sub(now.wall_ms) > DAY_MS;
+        // The cluster's clock may be the wrong one, so a device must confirm it.
+        let is_slow = is_far_behind && devices_ms.saturating_sub(now.wall_ms) > DAY_MS;
+        let estimate_ms = heard_ms.unwrap_or(devices_ms.min(other_ms.saturating_add(LEDGER_AGE_MS_MAX)));
+        // A cluster whose clock has jumped back would make our entries look old.
+        let heard_ms = heard_ms.filter(|heard_ms| heard_ms.saturating_add(DAY_MS) >= ledger_ms.unwrap_or(0));
         ClockDoubt {
+            earliest_ms: if is_slow { estimate_ms } else { 0 },
             expiry_limit_ms: if is_far_behind {
                 Some(0)
             } else {

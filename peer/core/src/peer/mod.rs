@@ -176,14 +176,15 @@ impl Peer {
 
     fn check_clock(&mut self) {
         let ledger_ms = self.membership.authority().ledger().map(|ledger| ledger.at_ms());
-        self.log.clock_doubt = self.clock_check.doubt(self.now, ledger_ms, self.membership.is_attached());
+        let devices_ms = self.log.latest_date_ms.max(self.links.latest_clock_ms);
+        self.log.clock_doubt = self.clock_check.doubt(self.now, ledger_ms, devices_ms, self.membership.is_attached());
     }
 
     /// Processes one input.
     pub fn handle_input(&mut self, now: Now, input: Input) {
         self.now = now;
-        self.log.set_time(now.wall_ms);
         self.check_clock();
+        self.log.set_time(now.wall_ms);
         let (negotiation, downloads) = (&mut self.connections.negotiation, &mut self.transfers.downloads);
         match input {
             Input::Command(id, command) => self.handle_command(id, command),

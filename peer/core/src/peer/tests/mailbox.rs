@@ -493,3 +493,21 @@ fn confirmed_message_is_readable_whenever_the_readers_first_visit_was_cut_short(
         assert_eq!(visit(&mut world, CAT, []), ["bye"], "after {stay_ms} ms");
     }
 }
+
+#[test]
+fn slow_clock_does_not_backdate_an_answer_with_or_without_the_cluster() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    visit(&mut world, BOB, []);
+    visit(&mut world, ANN, [say("question")]);
+    let asked_ms = world.wall_ms();
+    world.nodes[BOB].clock_off_ms = -40 * 86_400_000;
+    assert_eq!(visit(&mut world, BOB, [say("online")]), ["question", "online"]);
+    world.stop_cluster();
+    visit(&mut world, BOB, [say("offline")]);
+    world.start_cluster();
+    visit(&mut world, BOB, []);
+    start(&mut world, ANN);
+    assert_eq!(world.visible_texts(ANN), ["question", "online", "offline"]);
+    let date = |counter| world.peer(ANN).log().entry(entry_of(&world, BOB, counter)).unwrap().header.wall_ms;
+    assert!(date(1) >= asked_ms && date(2) >= asked_ms);
+}
