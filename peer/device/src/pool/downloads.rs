@@ -307,7 +307,11 @@ impl Downloads {
     /// Resumes the downloads that the last shutdown interrupted, and cleans up those whose offers are gone.
     pub fn resume(&mut self, open: &OpenPool) {
         for root in self.manager.interrupted().collect::<Vec<_>>() {
-            if let Ok((id, offer)) = view::find_offer_to_get(open.peer(), &root.to_string()) {
+            // The same content may also be whispered or offered by others, with other readers and versions.
+            let begun = self.manager.record(root).and_then(|record| record.offer);
+            let same = open.peer().offers().into_iter().find(|(id, it)| Some(*id) == begun && it.manifest_root == root);
+            if let Ok(any) = view::find_offer_to_get(open.peer(), &root.to_string()) {
+                let (id, offer) = same.unwrap_or(any);
                 self.input(open, ManagerInput::Resume(Offer::new(open.peer(), id, offer)));
             }
         }
