@@ -42,6 +42,11 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
     let SendArgs { paths, portable, exclude, gitignore, name, caption, follow } = args;
     let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
     let mut local = LocalClient::connect(&context.home).await?;
+    if !follow && context.home.ending().is_some_and(|it| it.reason.is_none() && !it.follows_only_on_request) {
+        note!(
+            "Warning: an earlier version has the pool open, and shares later changes too. Close the pool and open it again"
+        );
+    }
     let (spool, paths) = match (paths.iter().any(|path| path == Path::new("-")), name) {
         (true, _) if paths.len() > 1 => return invalid("\"-\" must be the only path; a file of that name is ./-"),
         (true, _) if follow => return invalid("standard input cannot be followed"),

@@ -24,12 +24,22 @@ pub(crate) struct Ending {
     pub(crate) reason: Option<String>,
     /// Whether the user has been shown the reason.
     pub(crate) read: bool,
+    /// False if an earlier release opened the pool, which follows every offered file.
+    #[serde(default)]
+    pub(crate) follows_only_on_request: bool,
 }
 
 impl Ending {
     pub(crate) fn new(pool: &str, at_ms: u64, reason: Option<&str>, read: bool) -> Ending {
         let cut = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
-        Ending { version: FORMAT_VERSION, pool: cut(pool), at_ms, reason: reason.map(cut), read }
+        Ending {
+            version: FORMAT_VERSION,
+            pool: cut(pool),
+            at_ms,
+            reason: reason.map(cut),
+            read,
+            follows_only_on_request: true,
+        }
     }
 }
 

@@ -158,6 +158,7 @@ pub(super) fn restore(context: &Context, args: &RestoreArgs) -> Result<(), ApiEr
             print::format_path(home.root())
         );
         say!("Open a pool as usual: newer messages return from its other devices.");
+        say!("Until then, what was withdrawn or retracted after the backup is shared again. Check: rockpool uploads");
         if let Some(name) = &login_name {
             say!("If the login has ended since the backup, run: rockpool login {}", print::sanitize_line(name));
         }
