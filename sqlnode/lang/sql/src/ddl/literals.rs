@@ -1,7 +1,7 @@
 //! Pins the literals of definitions that are stored as text: views, policies with queries, and unquoted routine bodies.
 //!
 //! Each is evaluated when it is defined, and respelled in a form that every session reads alike: times in ISO format with
-//! an offset, and names with their schema. A single name also keeps its OID, so that it follows a rename.
+//! an offset, and names with their schema. A name, or each of a list, keeps its OID, so that it follows a rename.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -52,6 +52,12 @@ pub(super) fn pin_literals(
             if source.text()[end..].starts_with(|c: char| c.is_alphanumeric() || c == '_') {
                 pinned.push(PinnedLiteral { range: end..end, text: " ".to_owned(), object: None });
             }
+            continue;
+        }
+        if let Some(parts) = array_of_constants(&value, runtime) {
+            let end = tokens[last].1.end;
+            pinned.push(PinnedLiteral { range: start..end, text: " ARRAY[".to_owned(), object: None });
+            pinned.extend(parts.into_iter().map(|(text, object)| PinnedLiteral { range: end..end, text, object }));
             continue;
         }
         qualify_names(&mut value, &ty, runtime);
@@ -124,6 +130,28 @@ fn object_constant(value: &Value, ty: &Type, runtime: &Runtime<'_>) -> Option<(S
     // An array type goes with its element.
     let element = catalog.type_by_oid(id).and_then(|named| Some(named.user_defined()?.oid));
     Some((catalog.object_constant(id, ty)?, element.unwrap_or(id)))
+}
+
+/// Returns what follows `ARRAY[` for a plain list of names, so that each can follow a rename.
+fn array_of_constants(value: &Value, runtime: &Runtime<'_>) -> Option<Vec<(String, Option<u32>)>> {
+    let Value::Array(array) = value else { return None };
+    let constant = |item| object_constant(item, &array.element, runtime);
+    if !matches!(array.dimensions[..], [(_, 1)]) || array.values.iter().all(|item| constant(item).is_none()) {
+        return None;
+    }
+    let mut parts = Vec::new();
+    for item in &array.values {
+        let mut name = item.clone();
+        qualify_names(&mut name, &array.element, runtime);
+        parts.push(match (constant(item), name) {
+            (Some((text, id)), _) => (text, Some(id)),
+            (None, Value::Text(name)) => (format!("'{}'", name.replace('\'', "''")), None),
+            _ => ("NULL".to_owned(), None),
+        });
+        parts.push((", ".to_owned(), None));
+    }
+    parts.last_mut()?.0 = "]".to_owned();
+    Some(parts)
 }
 
 /// Returns the number of tokens in a leading cast to this type, which would otherwise be repeated by each dump.

@@ -117,7 +117,9 @@ fn pin_names(
         .into_iter()
         .map(|it| ((it.range.start, it.range.end), (it.text, it.object.filter(is_followed).unwrap_or(0))));
     let (mut pieces, mut done) = (Vec::new(), 0);
-    for ((start, end), piece) in names.chain(literals).collect::<BTreeMap<_, _>>() {
+    let mut edits = Vec::from_iter(BTreeMap::from_iter(names).into_iter().chain(literals));
+    edits.sort_by_key(|(range, _)| *range);
+    for ((start, end), piece) in edits {
         pieces.extend([(source.text().get(done..start).unwrap_or_default().to_owned(), 0), piece]);
         done = end;
     }
