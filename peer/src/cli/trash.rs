@@ -1,6 +1,6 @@
 //! The `trash` command: lists, restores and deletes the files that downloads and mirrors have replaced or removed.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -79,6 +79,7 @@ pub(super) fn run(context: &Context, args: TrashArgs) -> Result<(), ApiError> {
                     ));
                 }
             };
+            prepare_destination(context, &to, &trash.files(item).map_err(failed)?)?;
             let restored = trash.restore(item, &to).map_err(|error| {
                 let to = print::format_path(&to);
                 ApiError::new(
@@ -101,6 +102,24 @@ pub(super) fn run(context: &Context, args: TrashArgs) -> Result<(), ApiError> {
         }
     }
     Ok(())
+}
+
+/// Refuses a destination in the trash, and ends the following of others: the files may have been private.
+fn prepare_destination(context: &Context, to: &Path, files: &[(PathBuf, u64)]) -> Result<(), ApiError> {
+    if resolve(to).starts_with(resolve(&context.home.root().join("trash"))) {
+        return Err(ApiError::new(ErrorCode::Invalid, "that folder is in the trash. Name another: --to DIR"));
+    }
+    let paths = Vec::from_iter(files.iter().map(|(path, _)| resolve(&to.join(path)).to_string_lossy().into_owned()));
+    for path in context.home.end_followings(&paths)? {
+        note!("Warning: your offer of {} is no longer followed", print::sanitize_line(&path));
+    }
+    Ok(())
+}
+
+/// Resolves the links in as much of a path as exists.
+fn resolve(path: &Path) -> PathBuf {
+    let from = |top: &Path| Some(rockpool_os::name::canonicalize(top).ok()?.join(path.strip_prefix(top).ok()?));
+    path.ancestors().find_map(from).unwrap_or_else(|| path.to_owned())
 }
 
 fn print_item(item: &TrashItem) {

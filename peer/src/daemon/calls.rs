@@ -1,5 +1,6 @@
 //! Handlers for local API requests about files. Offers are made here; downloads go to the download manager.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use super::pool_daemon::{PendingOffer, PoolDaemon};
 use super::storage::{OwnOffer, Storage};
 use crate::api::{ApiError, ErrorCode, Event, Reply, Request};
 use crate::files::Filter;
+use crate::files::Source;
 
 impl PoolDaemon {
     pub(super) fn on_call(&mut self, call: Call) {
@@ -98,7 +100,7 @@ impl PoolDaemon {
     }
 
     /// Ends all following of these resolved paths, and returns the warnings for the user.
-    pub(super) fn end_followings(
+    fn end_followings(
         &mut self,
         paths: impl Iterator<Item = PathBuf>,
         caller: &Caller,
@@ -107,20 +109,51 @@ impl PoolDaemon {
         for following in self.pending_offers.values_mut().filter_map(|it| it.following.as_mut()) {
             following.end_if_among(&paths);
         }
-        let ended = self.open.begin_sending(&paths, caller)?.into_iter();
-        Ok(ended
-            .map(|path| format!("your earlier offer of {} is no longer followed", sanitize_path(path.as_bytes())))
-            .collect())
+        self.open.begin_sending(&paths, caller).map(unfollowed_warnings)
+    }
+
+    /// Following a file is no consent to pass on what a whisper or another pool puts in its place.
+    pub(super) fn begin_receiving<P: Iterator<Item = PathBuf>>(
+        &mut self,
+        is_whisper: bool,
+        written: impl FnOnce() -> P,
+    ) -> Result<Vec<String>, ApiError> {
+        if is_whisper {
+            return self.end_followings(written(), &Caller::nobody());
+        }
+        let texts = || written().map(|path| path.to_string_lossy().into_owned()).collect();
+        self.open.end_followings_elsewhere(texts).map(unfollowed_warnings)
+    }
+
+    /// Returns the other paths under which these files are on offer.
+    fn hard_links_to(&self, source: &Source) -> Vec<PathBuf> {
+        let sent =
+            BTreeMap::from_iter(source.files.iter().flatten().map(|it| ((it.stamp.device, it.stamp.inode), &it.path)));
+        let offered = self.storage.own_offers.values().flat_map(|own| own.source.files.iter().flatten());
+        let links = offered.filter(|it| {
+            let id = (it.stamp.device, it.stamp.inode);
+            // A file that was replaced since has given up its number.
+            id.1 != 0
+                && sent.get(&id).is_some_and(|path| **path != it.path)
+                && it.path.metadata().is_ok_and(|now| rockpool_os::file::device_and_inode(&now) == id)
+        });
+        links.filter_map(|it| rockpool_os::name::canonicalize(&it.path).ok()).collect()
     }
 
     pub(super) fn on_offer_hashed(&mut self, prepared: offers::HashedOffer) {
         let offers::HashedOffer { caller, to, result } = prepared;
-        let content = match result {
+        let mut content = match result {
             // The caller disconnected just as hashing finished.
             Ok(_) if caller.is_gone() => return,
             Ok(content) => content,
             Err(error) => return caller.answer(Err(error)),
         };
+        if to.is_some() {
+            match self.end_followings(self.hard_links_to(&content.source).into_iter(), &Caller::nobody()) {
+                Ok(warnings) => content.warnings.extend(warnings),
+                Err(error) => return caller.answer(Err(error)),
+            }
+        }
         for text in content.warnings {
             caller.event(Event::Warning { text });
         }
@@ -152,6 +185,13 @@ impl PoolDaemon {
         let own = OwnOffer::new(content.manifest.into(), content.source);
         self.publish_offer(command, PendingOffer { caller, own, replaces: content.replaces, following });
     }
+}
+
+fn unfollowed_warnings(paths: Vec<String>) -> Vec<String> {
+    paths
+        .iter()
+        .map(|path| format!("your earlier offer of {} is no longer followed", sanitize_path(path.as_bytes())))
+        .collect()
 }
 
 fn own_manifest(storage: &Storage, id: EntryId) -> Option<Arc<Manifest>> {

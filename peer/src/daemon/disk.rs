@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use rockpool_device::pool::Caller;
 use rockpool_peer_core::downloads::{DiskAction, FileJob, ManagerInput, Outcome, Token};
 use rockpool_peer_core::{Input, RangeJob, ReadRange, Root, Ticket};
 
@@ -96,12 +95,10 @@ impl PoolDaemon {
                 }
                 let files = self.storage.downloads.get(&token.root).cloned();
                 let earlier = self.downloads.earlier_downloads(&self.open, &manifest, &record);
-                // Following a file is no consent to pass on what somebody whispers into its place.
-                if record.whispered && matches!(job, FileJob::Audit { .. } | FileJob::Complete) {
-                    match self.end_followings(
-                        file_jobs::written_paths(&manifest, &record, &earlier).into_iter(),
-                        &Caller::nobody(),
-                    ) {
+                if matches!(job, FileJob::Audit { .. } | FileJob::Complete) {
+                    match self.begin_receiving(record.whispered, || {
+                        file_jobs::written_paths(&manifest, &record, &earlier).into_iter()
+                    }) {
                         Ok(warnings) => warnings.into_iter().for_each(|text| self.downloads.add_note(token.root, text)),
                         Err(error) => return self.run_job(token, move || Err(error)),
                     }

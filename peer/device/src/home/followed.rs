@@ -31,6 +31,14 @@ impl Home {
         Ok(self.read_json(FILE_NAME)?.unwrap_or_default())
     }
 
+    /// Ends all following of these resolved paths, also in an open pool. Returns the paths that were followed.
+    #[doc(hidden)]
+    pub fn end_followings(&self, paths: &[String]) -> Result<Vec<String>, ApiError> {
+        let mut ended = Vec::new();
+        self.change_followings(|all| ended.extend(all.values_mut().flatten().flat_map(|it| it.end_if_among(paths))))?;
+        Ok(ended)
+    }
+
     /// Returns the changed records.
     pub(crate) fn change_followings(&self, change: impl FnOnce(&mut Followings)) -> Result<Followings, ApiError> {
         let before = self.followings()?;

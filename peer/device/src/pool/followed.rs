@@ -86,6 +86,18 @@ impl OpenPool {
         Ok(ended)
     }
 
+    /// Ends the other pools' following of the resolved paths that a download writes, since it was not sent to their members.
+    /// Returns the paths that were followed.
+    #[doc(hidden)]
+    pub fn end_followings_elsewhere(&mut self, written: impl FnOnce() -> Vec<String>) -> Result<Vec<String>, ApiError> {
+        let (mut ended, this_pool, written) = (Vec::new(), self.pool.to_string(), std::cell::LazyCell::new(written));
+        self.change_followings(|_, all| {
+            let elsewhere = all.iter_mut().filter(|(pool, _)| **pool != this_pool).flat_map(|(_, it)| it);
+            ended.extend(elsewhere.filter(|it| !it.paths.is_empty()).flat_map(|it| it.end_if_among(&written)));
+        })?;
+        Ok(ended)
+    }
+
     /// Returns what the caller's request to send asks to follow.
     #[doc(hidden)]
     pub fn wanted_following(&self, caller: &Caller) -> Option<Following> {
@@ -95,9 +107,11 @@ impl OpenPool {
     /// Returns the terms on which changes to the files of an own offer may go out.
     #[doc(hidden)]
     pub fn following(&self, id: EntryId) -> Option<&Following> {
-        self.followed.in_pool.iter().find(|it| {
+        let following = self.followed.in_pool.iter().find(|it| {
             !it.paths.is_empty() && it.membership == membership(self.peer()) && it.open_version(self.peer()) == Some(id)
-        })
+        })?;
+        // Another process may have ended it.
+        self.home.followings().ok()?.get(&self.pool.to_string())?.contains(following).then_some(following)
     }
 
     /// Records an own offer as the newest version, and forgets the followed offers that have ended.

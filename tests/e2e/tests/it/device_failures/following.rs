@@ -116,3 +116,40 @@ fn sending_again_reaches_a_newcomer_or_says_that_nothing_was_sent() -> Result<()
     ann.must(&send)?;
     at_cat.wait_for("the offer", DEADLINE, |event| event["event"] == "offer").map(drop)
 }
+
+#[test]
+fn following_ends_when_private_files_arrive_by_a_side_route() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (ann, bob, folder) = (&fixture.ann, &fixture.bob, fixture.folder.path());
+    ann.must(&["pool", "create", "work"])?;
+    let invite = ann.must(&["pool", "invite", "work"])?;
+    bob.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)?;
+    let [original, to, copy, link] = ["doc", "in", "in/doc", "link"].map(|name| folder.join(name));
+    let _at_ann = ann.open("work")?;
+    let fetch_at_work = |text: &str| -> Result<OpenPool> {
+        std::fs::write(&original, text)?;
+        let (mut at_bob, offer) = (bob.open("work")?, ann.must(&["send", path_as_utf8(&original)?])?);
+        let get = ["get", offer["id"].as_str().context("an id")?, "--to", path_as_utf8(&to)?, "--replace", "--yes"];
+        wait_until("the download", DEADLINE, || bob.must(&get).ok())?;
+        at_bob.process.terminate(DEADLINE)?;
+        bob.open(POOL)
+    };
+    let is_followed = || bob.must(&["uploads"]).map(|it| it.to_string().contains(r#""followed":true"#));
+    let follow = || bob.must(&["send", "--follow", path_as_utf8(&copy)?]).and_then(|_| is_followed());
+
+    let mut at_bob = fetch_at_work("draft")?;
+    assert!(follow()?);
+    at_bob.process.terminate(DEADLINE)?;
+    let _at_bob = fetch_at_work("a secret")?;
+    assert!(!is_followed()? && follow()?);
+
+    let in_trash = bob.home.join("trash/1");
+    assert!(bob.run(&["trash", "restore", "1", "--to", path_as_utf8(&in_trash)?])?.stdout.contains("is in the trash"));
+    bob.must(&["trash", "restore", "1"])?;
+    assert!(!is_followed()? && follow()?);
+
+    std::fs::hard_link(&copy, &link)?;
+    bob.must(&["whisper", "ann", "--file", path_as_utf8(&link)?])?;
+    assert!(!is_followed()?);
+    Ok(())
+}
