@@ -224,7 +224,7 @@ export type PasskeyOptions = { relying_party: string, challenge: string, login_c
 
 export type PasskeyView = { credential_id: string, name: string, created_ms: number, used_ms: number };
 
-export type PastOffer = { offer: OfferView, at_ms: number, open: boolean, replaced_by: string | null };
+export type PastOffer = { offer: OfferView, at_ms: number, open: boolean, replaced_by: string | null, next_message: string | null };
 
 export type PathView = { to: DeviceView, files: boolean, way: "direct" | "reflexive" | "relayed", over: string, address: string, why: string | null };
 

@@ -1,5 +1,7 @@
 //! Shows file offers among the messages of `history` and `search`.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::line_wrap::wrap_to_terminal;
@@ -39,13 +41,47 @@ impl HistoryLine {
     }
 }
 
-/// Interleaves two lists by time, keeping the order of each, and returns the last `limit` lines.
+/// Interleaves two lists in the pool's order or else by time, keeping the order of each, and returns the last `limit` lines.
 pub(super) fn merge(messages: Vec<MessageView>, offers: Vec<PastOffer>, limit: usize) -> Vec<HistoryLine> {
-    let (mut offers, mut lines) = (offers.into_iter().peekable(), Vec::new());
-    for message in messages {
-        lines.extend(std::iter::from_fn(|| offers.next_if(|it| it.at_ms < message.at_ms)).map(HistoryLine::Offer));
+    let places: BTreeMap<&str, usize> = messages.iter().map(|it| it.id.as_str()).chain([""]).zip(0..).collect();
+    let mut latest = messages.len();
+    let place = |offer: PastOffer| {
+        let known = offer.next_message.as_deref().and_then(|id| places.get(id).copied());
+        latest = latest.min(known.unwrap_or_else(|| messages.partition_point(|it| it.at_ms <= offer.at_ms)));
+        (latest, offer)
+    };
+    let (mut offers, mut lines) = (Vec::from_iter(offers.into_iter().rev().map(place)), Vec::new());
+    for (index, message) in messages.into_iter().enumerate() {
+        lines.extend(std::iter::from_fn(|| offers.pop_if(|it| it.0 <= index)).map(|it| HistoryLine::Offer(it.1)));
         lines.push(HistoryLine::Message(message));
     }
-    lines.extend(offers.map(HistoryLine::Offer));
+    lines.extend(offers.into_iter().rev().map(|it| HistoryLine::Offer(it.1)));
     lines.split_off(lines.len().saturating_sub(limit))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offers_keep_their_place_whatever_their_dates() {
+        let line = |id: &str, at_ms: u64| {
+            serde_json::json!({
+                "id": id, "at_ms": at_ms, "device_id": "", "device": "", "author": "", "this_device": false, "text": "",
+                "retracted": false, "gap_before": false, "name": "", "files": 1, "bytes": 1, "seeders": 0,
+            })
+        };
+        let messages =
+            [("1", 1), ("3", 3), ("5", 5)].map(|(id, at_ms)| serde_json::from_value(line(id, at_ms)).unwrap());
+        let offers = [("2", 99, Some("3")), ("4", 4, None), ("6", 0, Some(""))].map(|(id, at_ms, next)| {
+            let past =
+                serde_json::json!({ "offer": line(id, at_ms), "at_ms": at_ms, "open": true, "next_message": next });
+            serde_json::from_value(past).unwrap()
+        });
+        let ids = merge(messages.into(), offers.into(), 9).into_iter().map(|line| match line {
+            HistoryLine::Message(it) => it.id,
+            HistoryLine::Offer(it) => it.offer.id,
+        });
+        assert_eq!(String::from_iter(ids), "123456");
+    }
 }

@@ -48,6 +48,11 @@ pub struct PastOffer {
     pub open: bool,
     /// The id of the offer's next version, if its files changed.
     pub replaced_by: Option<String>,
+    /// The id of the next message in the pool's order, which wrong clocks can make differ from that of the times. Empty if
+    /// there is none, and absent in the reply of an earlier release.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub next_message: Option<String>,
 }
 
 /// Content that this device offers or has served, with the devices that fetch it.

@@ -1,7 +1,7 @@
 //! Past offers, their later versions, and the earlier downloads that a download builds on.
 
 use rockpool_peer_core::downloads::{DownloadManager, DownloadRecord, Replace};
-use rockpool_peer_core::{EntryId, FileOffer, Manifest, Peer, Root};
+use rockpool_peer_core::{EntryId, FileOffer, Kind, Manifest, Peer, Root};
 
 use super::view;
 use crate::api::{ApiError, PastOffer};
@@ -127,11 +127,17 @@ pub(super) fn past_offers(
         let caption = || rockpool_text::fold(&peer.offer_as_message(*id).unwrap_or_default().text.text);
         is_by_author(id.device) && words.iter().all(|word| name.contains(word) || caption().contains(word))
     };
+    let (mut newer, mut next_message) = (peer.log().before(None), None);
+    let is_message = |id: &EntryId| {
+        peer.log().kind(*id) == Some(Kind::Text) || peer.log().whisper_info(*id).is_some_and(|it| it.files.is_none())
+    };
     all_offers(peer).filter(matches).map(move |(id, offer)| {
+        next_message = newer.by_ref().take_while(|it| *it != id).filter(is_message).last().or(next_message);
+        let next_message = Some(next_message.map(view::message_id).unwrap_or_default());
         let next = peer.next_version(id).and_then(|next| peer.log().offer(next));
         let offer = view::offer_view(peer, id, offer, now_ms);
         let replaced_by = next.map(|next| next.manifest_root.to_string());
-        PastOffer { at_ms: offer.at_ms, offer, open: is_open(peer, id), replaced_by }
+        PastOffer { at_ms: offer.at_ms, offer, open: is_open(peer, id), replaced_by, next_message }
     })
 }
 
