@@ -72,10 +72,15 @@ pub(super) fn spawn_offer_hashing(
     let read = move || {
         let result = build_offer_content(&mut request, &home, &store, &folder, &progress, &totals).map(|content| {
             let tops = top_paths(&content.manifest, &content.source);
-            let outdated = earlier
-                .iter()
-                .rev()
-                .filter(|(_, manifest, old)| top_paths(manifest, old) == tops && !old.is_unchanged());
+            // A copy can keep a file's size and time.
+            let hash = |item: &Item| if let ItemKind::File { root, .. } = item.kind { Some(root) } else { None };
+            let items = content.manifest.items();
+            let differs = |old: &Item| {
+                items.binary_search_by(|it| it.path.cmp(&old.path)).is_ok_and(|at| hash(&items[at]) != hash(old))
+            };
+            let outdated = earlier.iter().rev().filter(|(_, manifest, old)| {
+                top_paths(manifest, old) == tops && (!old.is_unchanged() || manifest.items().iter().any(differs))
+            });
             let root = content.manifest.root();
             let is_relocated = earlier.iter().any(|(_, manifest, old)| manifest.root() == root && !old.is_unchanged());
             OfferContent { replaces: outdated.map(|(id, ..)| *id).collect(), is_relocated, ..content }

@@ -142,3 +142,16 @@ async fn running_mirror_fetches_a_copy_when_the_users_is_edited() {
     wait_for_mirrored(&bob, 1).await;
     assert_eq!(list_files(&bob.folder().join("in")), ["doc=edited"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn other_content_with_the_same_size_and_time_is_a_new_version() {
+    let hub = Hub::start().await;
+    let (ann, bob) = accepting_pair(&hub).await;
+    let path = ann.folder().join("doc");
+    for text in ["1", "2"] {
+        fs::write(&path, text).unwrap();
+        fs::File::options().write(true).open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        ann.offer(&path).await;
+        wait_for_file(&bob, "in/doc", text).await;
+    }
+}
