@@ -288,8 +288,8 @@ impl MessageLog {
         wall_ms: u64,
         body: Body,
     ) -> Arc<StoredEntry> {
-        let wall_ms = self.clock_doubt.true_ms.filter(|_| self.has_retention()).unwrap_or(wall_ms);
-        let wall_ms = wall_ms.max(self.clock_doubt.earliest_ms);
+        let ClockDoubt { agreed_ms, true_ms, earliest_ms, .. } = self.clock_doubt;
+        let wall_ms = agreed_ms.or(true_ms.filter(|_| self.has_retention())).unwrap_or(wall_ms).max(earliest_ms);
         let chain = self.chains.entry(self.me).or_default();
         let counter = chain.last_counter() + 1;
         // Use a zero hash if our previous entry's hash is unknown, which happens only if no device returned the end of

@@ -32,6 +32,8 @@ pub(crate) struct ClockDoubt {
     pub(crate) expiry_limit_ms: Option<u64>,
     /// The time to date our entries with while a retention rule applies, or others might delete them at once.
     pub(crate) true_ms: Option<u64>,
+    /// The time to date them with in any case, since the cluster and a neighbour agree on it.
+    pub(crate) agreed_ms: Option<u64>,
     /// The time to date and sort entries by, if the cluster and a device both show this clock to be slow; otherwise 0.
     pub(crate) earliest_ms: u64,
 }

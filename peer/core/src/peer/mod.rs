@@ -176,8 +176,9 @@ impl Peer {
 
     fn check_clock(&mut self) {
         let ledger_ms = self.membership.authority().ledger().map(|ledger| ledger.at_ms());
-        let devices_ms = self.log.latest_date_ms.max(self.links.latest_clock_ms);
-        self.log.clock_doubt = self.clock_check.doubt(self.now, ledger_ms, devices_ms, self.membership.is_attached());
+        self.links.stated_time.take().into_iter().for_each(|it| self.clock_check.handle_neighbour_time(it));
+        self.log.clock_doubt =
+            self.clock_check.doubt(self.now, ledger_ms, self.log.latest_date_ms, self.membership.is_attached());
     }
 
     /// Processes one input.

@@ -78,7 +78,7 @@ impl Peer {
     pub(in crate::peer) fn handle_call_reply(&mut self, id: CallId, result: &Result<CallReply, CallError>) {
         let now = self.now.time;
         if let Some((call, reply)) = self.with_ledger(|ledger, _, outbox| ledger.accept_reply(outbox, id, result)) {
-            reply.into_iter().for_each(|reply| self.clock_check.handle_cluster_time(now, reply.now_ms));
+            reply.into_iter().for_each(|reply| self.clock_check.handle_cluster_time(self.now, reply.now_ms));
             let reply = reply.filter(|reply| self.apply_commits(&reply.commits));
             self.with_ledger(|ledger, ctx, outbox| ledger.finish_call(ctx, outbox, call, reply));
         }

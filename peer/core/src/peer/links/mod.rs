@@ -60,8 +60,8 @@ pub(super) enum Incoming {
 /// The channels to all devices that have a connection.
 #[derive(Debug)]
 pub(super) struct Links {
-    /// The latest time that a neighbour's clock has shown.
-    pub(super) latest_clock_ms: u64,
+    /// The time in a neighbour's greeting, until the clock check takes it.
+    pub(super) stated_time: Option<Now>,
     me: DeviceId,
     links: BTreeMap<DeviceId, Link>,
     pub(super) extra: ExtraConnections,
@@ -95,7 +95,7 @@ impl Link {
 
 impl Links {
     pub(super) fn new(me: DeviceId) -> Links {
-        Links { latest_clock_ms: 0, me, links: BTreeMap::new(), extra: ExtraConnections::new(me) }
+        Links { stated_time: None, me, links: BTreeMap::new(), extra: ExtraConnections::new(me) }
     }
 
     // ---- Queries -----------------------------------------------------------------------------------------------------
@@ -371,7 +371,7 @@ impl Links {
                     return Err("it greeted as another device, or for another pool".into());
                 }
                 self.negotiate(connection, speaks)?;
-                self.latest_clock_ms = self.latest_clock_ms.max(wall_ms);
+                self.stated_time = Some(Now { wall_ms, ..now });
                 let ahead_ms = wall_ms.cast_signed().saturating_sub(now.wall_ms.cast_signed());
                 if !has_hello && ahead_ms.saturating_abs() > CLOCK_SKEW_MS {
                     outbox.warn(Warning::ClockSkew { device, ahead_ms });

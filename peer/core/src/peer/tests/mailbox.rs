@@ -511,3 +511,16 @@ fn slow_clock_does_not_backdate_an_answer_with_or_without_the_cluster() {
     let date = |counter| world.peer(ANN).log().entry(entry_of(&world, BOB, counter)).unwrap().header.wall_ms;
     assert!(date(1) >= asked_ms && date(2) >= asked_ms);
 }
+
+#[test]
+fn clock_that_the_cluster_and_a_neighbour_contradict_dates_nothing() {
+    for off_ms in [-7_200_000, -20_000, 20_000, 7_200_000] {
+        let mut world = World::with_ledger(70, &[1, 2]);
+        world.nodes[BOB].clock_off_ms = off_ms;
+        [ANN, BOB].into_iter().for_each(|node| start(&mut world, node));
+        let said_ms = world.wall_ms();
+        run(&mut world, BOB, [say("hello")]);
+        let entry = world.peer(ANN).log().entry(entry_of(&world, BOB, 1)).unwrap();
+        assert!(entry.header.time.ms.abs_diff(said_ms) < 1_000, "{off_ms} ms off");
+    }
+}
