@@ -8,6 +8,7 @@ use std::time::Duration;
 use rockpool_device::operations::pools::ensure_trusted;
 use rockpool_peer_core::LostCopies;
 use rockpool_proto::PoolId;
+use rockpool_trust::Ledger;
 use serde_json::Value;
 use tokio::time::timeout;
 
@@ -94,7 +95,7 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
 /// Warns of what only this device may have, also of a pool that it has left.
 pub(super) async fn warn_before_erasing(context: &Context, id: PoolId, name: &str) -> Stranded {
     let (home, pool) = (&context.home, id.to_string());
-    let count = count_in_store(home, id, Departure::Erase.lost_copies()).await.unwrap_or(0);
+    let count = count_in_store(home, id, Departure::Erase.lost_copies(), None).await.unwrap_or(0);
     warn(context, name, count, Departure::Erase);
     let trashed = home.trash().items().unwrap_or_default();
     let has_files = |folder: &PathBuf| {
@@ -116,7 +117,7 @@ fn warn(context: &Context, pool: &str, count: usize, departure: Departure) {
             LostCopies { on_all_devices: true, .. } => format!("{count} {messages} may not have reached every member"),
             LostCopies { on_own_devices: true, .. } => format!("{count} {messages} may have reached nobody else"),
             LostCopies { in_mailbox: true, .. } => delivery::undelivered_text(count) + " or in the mailbox",
-            _ => delivery::undelivered_text(count),
+            _ => format!("{count} {messages} may be only on this device"),
         };
         note!(
             "Warning: in {}, {what} {}, and {}",
@@ -141,34 +142,47 @@ async fn count_after_delivery(
     if is_open && !lost.on_own_devices {
         return Ok(delivery::undelivered_after_wait(home).await);
     }
-    if count_in_store(home, id, LostCopies { in_mailbox: true, ..lost }).await? == 0 {
+    // The devices that carry our entries may have left while the pool was closed.
+    let mut ledger = if lost.on_own_devices { Box::pin(fetch_ledger(home, pool, id)).await } else { None };
+    if count_in_store(home, id, LostCopies { in_mailbox: true, ..lost }, ledger.as_ref()).await? == 0 {
         return Ok(0);
+    }
+    if !lost.on_own_devices {
+        ledger = Box::pin(fetch_ledger(home, pool, id)).await;
     }
     if is_open {
         delivery::wait_for_confirmations(home).await;
     }
-    // The mailbox may have been switched off while the pool was closed.
-    let has_mailbox = Box::pin(visit_mailbox(home, pool, id, open.is_none())).await.unwrap_or(true);
-    count_in_store(home, id, LostCopies { in_mailbox: lost.in_mailbox || !has_mailbox, ..lost }).await
+    // What the mailbox held may have expired or been deleted since, so only a new exchange counts.
+    let has_mailbox = ledger.as_ref().is_some_and(|it| it.mailbox_since().is_some());
+    let is_confirmed =
+        has_mailbox && (is_open || (open.is_none() && Box::pin(visit_mailbox(home, pool, id)).await.is_ok()));
+    count_in_store(home, id, LostCopies { in_mailbox: lost.in_mailbox || !is_confirmed, ..lost }, ledger.as_ref()).await
 }
 
-async fn count_in_store(home: &HomeFolder, id: PoolId, lost: LostCopies) -> Result<usize, ApiError> {
+async fn count_in_store(
+    home: &HomeFolder,
+    id: PoolId,
+    lost: LostCopies,
+    ledger: Option<&Ledger>,
+) -> Result<usize, ApiError> {
     let snapshot = Snapshot::take(home, Some(id)).await?;
     let pool = snapshot.load(id)?;
-    Ok(pool.into_undelivered_count(lost))
+    Ok(pool.into_undelivered_count(lost, ledger))
 }
 
-/// Returns whether a pool has a mailbox. If no pool is open, opens this one for one exchange with it.
-async fn visit_mailbox(home: &HomeFolder, pool: &KnownPool, id: PoolId, may_open: bool) -> Result<bool, ApiError> {
+async fn fetch_ledger(home: &HomeFolder, pool: &KnownPool, id: PoolId) -> Option<Ledger> {
+    let cluster = cluster_of(home).ok()?;
+    ensure_trusted(&cluster, pool, false).await.ok()?;
+    cluster.ledger(id).await.ok()
+}
+
+/// Opens a pool for one exchange with its mailbox.
+async fn visit_mailbox(home: &HomeFolder, pool: &KnownPool, id: PoolId) -> Result<(), ApiError> {
     let (cluster, ice_servers) = (cluster_of(home)?, doctor::ice_servers_from_env()?);
-    ensure_trusted(&cluster, pool, false).await?;
-    let has_mailbox = cluster.ledger(id).await?.mailbox_since().is_some();
-    if !has_mailbox || !may_open {
-        return Ok(has_mailbox);
-    }
     let pool_name = pool.name.clone();
     let options = DaemonOptions { home: home.clone(), cluster, pool: id, pool_name, weak: None, ice_servers };
     let daemon = Daemon::start(options).await?;
     delivery::wait_for_mailbox(home).await;
-    daemon.stop().await.map(|()| true)
+    daemon.stop().await
 }

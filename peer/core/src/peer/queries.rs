@@ -112,9 +112,11 @@ impl Peer {
     }
 
     /// Counts the messages and retractions that a member could no longer get once our account's copies and these are lost.
+    /// `ledger` may be newer than the stored one.
     #[doc(hidden)]
-    pub fn stranded_count(&self, lost: crate::LostCopies) -> usize {
-        self.delivery.stranded_count(self.conversation(), lost)
+    pub fn stranded_count(&self, lost: crate::LostCopies, ledger: Option<&rockpool_trust::Ledger>) -> usize {
+        let is_admitted = |device| !self.membership.is_excluded(device) && ledger.is_none_or(|it| it.admits(device));
+        self.delivery.stranded_count(self.conversation(), lost, &is_admitted)
     }
 
     /// Makes the delivery queries disregard what the mailbox held when the pool was last open.

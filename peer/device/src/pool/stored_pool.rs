@@ -63,9 +63,13 @@ impl StoredPool {
 
     /// Counts the messages, retractions and withdrawals that would be out of reach without these copies.
     #[doc(hidden)]
-    pub fn into_undelivered_count(mut self, lost: rockpool_peer_core::LostCopies) -> usize {
+    pub fn into_undelivered_count(
+        mut self,
+        lost: rockpool_peer_core::LostCopies,
+        ledger: Option<&rockpool_trust::Ledger>,
+    ) -> usize {
         if lost.on_own_devices {
-            return self.peer().stranded_count(lost);
+            return self.peer().stranded_count(lost, ledger);
         }
         if lost.in_mailbox {
             self.machine.peer.disregard_mailbox();

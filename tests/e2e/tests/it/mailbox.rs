@@ -292,3 +292,21 @@ fn copy_on_a_revoked_device_is_no_delivery() -> Result<()> {
     assert_eq!(bob.must(&["close"])?["undelivered"], 1);
     Ok(())
 }
+
+#[test]
+fn leaving_a_closed_pool_trusts_no_carrier_or_mailbox_from_before() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, cat] = &fixture.people;
+    say_to(bob, cat)?;
+    ann.must(&["pool", "settings", POOL, "--mailbox", "on"])?;
+    fixture.visit(cat, &["bye"], &[&["say", "mailed"]])?;
+    for setting in ["off", "on"] {
+        ann.must(&["pool", "settings", POOL, "--mailbox", setting])?;
+    }
+    cat.must(&["pool", "create", "work"])?;
+    let _open = cat.open("work")?;
+    assert_eq!(cat.must(&["pool", "leave", POOL])?["undelivered"], 1);
+    ann.must(&["pool", "settings", POOL, "--mailbox", "off"])?;
+    assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], 1);
+    Ok(())
+}

@@ -82,8 +82,13 @@ impl DeliveryMarks {
         self.tracker.undelivered_retractions(conversation, mailbox_counter)
     }
 
-    pub(super) fn stranded_count(&self, conversation: Conversation<'_>, lost: LostCopies) -> usize {
-        self.tracker.stranded(conversation, lost).len()
+    pub(super) fn stranded_count(
+        &self,
+        conversation: Conversation<'_>,
+        lost: LostCopies,
+        is_admitted: &dyn Fn(DeviceId) -> bool,
+    ) -> usize {
+        self.tracker.stranded(conversation, lost, is_admitted).len()
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {

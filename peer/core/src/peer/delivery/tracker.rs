@@ -287,18 +287,25 @@ impl Tracker {
     }
 
     /// Returns the messages that some member could no longer get, or no longer learn the retraction of, without these copies.
-    pub(super) fn stranded(&self, conversation: Conversation<'_>, lost: LostCopies) -> BTreeSet<EntryId> {
+    pub(super) fn stranded(
+        &self,
+        conversation: Conversation<'_>,
+        lost: LostCopies,
+        is_admitted: &dyn Fn(DeviceId) -> bool,
+    ) -> BTreeSet<EntryId> {
         let Conversation { membership, log } = conversation;
         let (directory, me) = (membership.directory(), log.local_device_id());
         let (own, others): (Vec<_>, Vec<_>) =
             directory.members().partition(|member| member.devices.iter().any(|it| it.key.device_id() == me));
         let others = Vec::from_iter(others.into_iter().filter(|member| directory.belongs(member.account)));
         // A chain is delivered in order, so the last confirmed entry stands for all before it.
-        let last_at = |member: &Member| {
-            let readers = member.devices.iter().filter_map(|it| self.readers.get(&it.key.device_id()));
+        let last_at = |member: &Member, counts: &dyn Fn(DeviceId) -> bool| {
+            let devices = member.devices.iter().map(|it| it.key.device_id());
+            let readers = devices.filter(|it| counts(*it)).filter_map(|it| self.readers.get(&it));
             readers.filter_map(|reader| reader.held().counters().next_back()).max().unwrap_or(0)
         };
-        let passed_on = others.iter().filter(|_| !lost.on_all_devices).map(|it| last_at(it)).max().unwrap_or(0);
+        let passed_on =
+            others.iter().filter(|_| !lost.on_all_devices).map(|it| last_at(it, is_admitted)).max().unwrap_or(0);
         // The mailbox does not say who has fetched an entry.
         let is_any_fetch_enough =
             own.iter().all(|it| it.devices.len() == 1) && !(lost.on_all_devices && others.len() > 1);
@@ -306,7 +313,7 @@ impl Tracker {
 
         let mut stranded = BTreeSet::new();
         for member in &others {
-            let last = safe.max(last_at(member));
+            let last = safe.max(last_at(member, &|_| true));
             let lacked = || log.retained_counters(me).rev().take_while(move |counter| *counter > last);
             let is_for_member = |id: &EntryId| match log.whisper_info(*id) {
                 Some(_) => member.devices.iter().any(|it| log.is_whispered_to(directory, *id, it.key.device_id())),
