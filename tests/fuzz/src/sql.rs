@@ -92,7 +92,8 @@ pub(crate) fn fuzz_statements(input: &[u8]) -> bool {
     let Ok(sql) = str::from_utf8(input) else { return false };
     DATABASE.with_borrow_mut(|database| {
         database.store.rollback_to(Savepoint(0));
-        database.run(sql).is_ok()
+        // How many statements are cancelled depends on the machine's load, and says nothing of their validity.
+        database.run(sql).err().is_none_or(|error| error.state == rockpool_types::SqlState::QUERY_CANCELED)
     })
 }
 
