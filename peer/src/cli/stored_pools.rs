@@ -109,6 +109,11 @@ impl Snapshot {
         store.pools().map_err(|error| self.error(error))?.into_iter().map(describe).collect()
     }
 
+    /// Returns the ids and names of the stored pools that the account has left.
+    pub(super) fn former_pools(&self) -> Result<Vec<(PoolId, String)>, ApiError> {
+        Ok(self.pools()?.into_iter().filter(|pool| !pool.member).map(|pool| (pool.id, pool.name)).collect())
+    }
+
     /// Finds a pool by name or id prefix.
     fn find(&self, text: &str) -> Result<PoolOnDisk, ApiError> {
         let mut pools = rockpool_text::best_matches(text, self.pools()?, |pool| &pool.name);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rockpool_device::operations::pools::ensure_trusted;
 use rockpool_peer_core::LostCopies;
-use rockpool_proto::PoolId;
+use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::Ledger;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -89,7 +89,24 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
         total += count;
         warn(context, &pool.name, count, departure);
     }
+    if departure == Departure::DeleteAccount {
+        total += warn_of_former_pools(context).await.unwrap_or(0);
+    }
     Stranded(total)
+}
+
+/// Warns of what may still wait in the mailboxes of the pools that the account has left.
+async fn warn_of_former_pools(context: &Context) -> Result<usize, ApiError> {
+    let (snapshot, mut total) = (Snapshot::take(&context.home, None).await?, 0);
+    for (id, name) in snapshot.former_pools()? {
+        let stranded_by = |departure: Departure| {
+            snapshot.load(id).map_or(0, |it| it.into_undelivered_count(departure.lost_copies(), None))
+        };
+        let count = stranded_by(Departure::DeleteAccount).saturating_sub(stranded_by(Departure::Leave(id)));
+        warn(context, &name, count, Departure::DeleteAccount);
+        total += count;
+    }
+    Ok(total)
 }
 
 /// Warns of what only this device may have, also of a pool that it has left.
@@ -143,32 +160,38 @@ async fn count_after_delivery(
         return Ok(delivery::undelivered_after_wait(home).await);
     }
     // The devices that carry our entries may have left while the pool was closed.
-    let mut ledger = if lost.on_own_devices { Box::pin(fetch_ledger(home, pool, id)).await } else { None };
-    if count_in_store(home, id, LostCopies { in_mailbox: true, ..lost }, ledger.as_ref()).await? == 0 {
+    let admitted = if lost.on_own_devices { Box::pin(fetch_admitted_devices(home, id)).await } else { None };
+    if count_in_store(home, id, LostCopies { in_mailbox: true, ..lost }, admitted.as_deref()).await? == 0 {
         return Ok(0);
     }
-    if !lost.on_own_devices {
-        ledger = Box::pin(fetch_ledger(home, pool, id)).await;
-    }
+
     if is_open {
         delivery::wait_for_confirmations(home).await;
     }
     // What the mailbox held may have expired or been deleted since, so only a new exchange counts.
-    let has_mailbox = ledger.as_ref().is_some_and(|it| it.mailbox_since().is_some());
+    let has_mailbox = Box::pin(fetch_ledger(home, pool, id)).await.is_some_and(|it| it.mailbox_since().is_some());
     let is_confirmed =
         has_mailbox && (is_open || (open.is_none() && Box::pin(visit_mailbox(home, pool, id)).await.is_ok()));
-    count_in_store(home, id, LostCopies { in_mailbox: lost.in_mailbox || !is_confirmed, ..lost }, ledger.as_ref()).await
+    count_in_store(home, id, LostCopies { in_mailbox: lost.in_mailbox || !is_confirmed, ..lost }, admitted.as_deref())
+        .await
 }
 
 async fn count_in_store(
     home: &HomeFolder,
     id: PoolId,
     lost: LostCopies,
-    ledger: Option<&Ledger>,
+    admitted: Option<&[DeviceId]>,
 ) -> Result<usize, ApiError> {
     let snapshot = Snapshot::take(home, Some(id)).await?;
     let pool = snapshot.load(id)?;
-    Ok(pool.into_undelivered_count(lost, ledger))
+    Ok(pool.into_undelivered_count(lost, admitted))
+}
+
+/// Asks the cluster, since the ledger does not know of an operator's deletions and suspensions.
+async fn fetch_admitted_devices(home: &HomeFolder, id: PoolId) -> Option<Vec<DeviceId>> {
+    let devices = cluster_of(home).ok()?.members(&id.0).await.ok()?.into_iter().flat_map(|member| member.devices);
+    let admitted = devices.filter(|it| it.revoked_at_us == 0 && it.suspended_until_us == 0);
+    Some(admitted.filter_map(|it| DeviceId::try_from(&it.device_id[..]).ok()).collect())
 }
 
 async fn fetch_ledger(home: &HomeFolder, pool: &KnownPool, id: PoolId) -> Option<Ledger> {

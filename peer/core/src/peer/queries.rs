@@ -112,10 +112,11 @@ impl Peer {
     }
 
     /// Counts the messages and retractions that a member could no longer get once our account's copies and these are lost.
-    /// `ledger` may be newer than the stored one.
+    /// `admitted` lists the devices that the cluster still serves, which a closed pool cannot know.
     #[doc(hidden)]
-    pub fn stranded_count(&self, lost: crate::LostCopies, ledger: Option<&rockpool_trust::Ledger>) -> usize {
-        let is_admitted = |device| !self.membership.is_excluded(device) && ledger.is_none_or(|it| it.admits(device));
+    pub fn stranded_count(&self, lost: crate::LostCopies, admitted: Option<&[DeviceId]>) -> usize {
+        let is_admitted =
+            |device| !self.membership.is_excluded(device) && admitted.is_none_or(|it| it.contains(&device));
         self.delivery.stranded_count(self.conversation(), lost, &is_admitted)
     }
 

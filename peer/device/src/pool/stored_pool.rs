@@ -66,10 +66,10 @@ impl StoredPool {
     pub fn into_undelivered_count(
         mut self,
         lost: rockpool_peer_core::LostCopies,
-        ledger: Option<&rockpool_trust::Ledger>,
+        admitted: Option<&[rockpool_proto::DeviceId]>,
     ) -> usize {
         if lost.on_own_devices {
-            return self.peer().stranded_count(lost, ledger);
+            return self.peer().stranded_count(lost, admitted);
         }
         if lost.in_mailbox {
             self.machine.peer.disregard_mailbox();

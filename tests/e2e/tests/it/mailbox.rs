@@ -310,3 +310,23 @@ fn leaving_a_closed_pool_trusts_no_carrier_or_mailbox_from_before() -> Result<()
     assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], 1);
     Ok(())
 }
+
+#[test]
+fn suspended_carrier_and_the_mailbox_of_a_former_pool_are_considered() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, cat] = &fixture.people;
+    let operate = |verb: &str| {
+        let mut command = std::process::Command::new(rockpool_e2e::process::binary("rockpool-node")?);
+        anyhow::Ok(command.args(["accounts", verb, "cat", "--data"]).arg(&fixture.node.data).output()?.status.success())
+    };
+    say_to(bob, cat)?;
+    assert!(operate("suspend")?);
+    assert_eq!(bob.must(&["pool", "leave", POOL])?["undelivered"], 1);
+
+    assert!(operate("resume")?);
+    ann.must(&["pool", "settings", POOL, "--mailbox", "on"])?;
+    fixture.visit(cat, &["bye"], &[&["say", "mailed"]])?;
+    assert_eq!(cat.must(&["pool", "leave", POOL])?["undelivered"], Value::Null);
+    assert_eq!(cat.must_with(&["account", "delete", "--password-file", "-"], PASSWORD)?["undelivered"], 1);
+    Ok(())
+}
