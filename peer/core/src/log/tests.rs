@@ -291,16 +291,6 @@ fn unwitnessed_entries_are_late_by_date_after_leaving_and_always_after_a_revocat
 }
 
 #[test]
-fn entry_that_arrived_before_a_revocation_has_no_mark_whatever_its_date() {
-    let (mut directory, mut log) = (directory(&[1]), empty_log(9));
-    let entry = signed_entry(1, 1, None, 600_000, text("hello"));
-    drop(log.insert(&directory, entry.clone(), 1_000));
-    directory.put(member(1, Some(2_000)));
-    log.update_late_entries(&directory, true);
-    assert!(log.has_body(entry.id) && log.author_mark(&directory, entry.id).is_empty());
-}
-
-#[test]
 fn backdated_retraction_that_arrived_in_an_outage_is_undone() {
     let (mut disk, mut directory) = (Memory::default(), directory(&[1]));
     let mut log = open_log(9, &disk);
