@@ -97,7 +97,7 @@ impl MessageLog {
     #[doc(hidden)]
     pub fn author_mark(&self, directory: &Directory, id: EntryId) -> &'static str {
         // A member who is connected but has not heard of the removal yet vouches for what it gets meanwhile.
-let is_dated_after = |since_ms| self.entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms);
+        let is_dated_after = |since_ms| self.entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms);
         match directory.device(id.device).and_then(|device| device.revoked_at_ms) {
             _ if !self.is_late(id) && !directory.invalid_since_ms(id.device).is_some_and(is_dated_after) => "",
             Some(_) => " [revoked device]",
