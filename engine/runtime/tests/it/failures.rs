@@ -39,6 +39,9 @@ async fn corrupt_log_fails_startup_with_clear_error() {
     }
     cluster.node_mut(NodeId(1)).kill().await;
     let options = EngineOptions { bootstrap: true, ..EngineOptions::new(cluster.folder(NodeId(1)), NodeId(1)) };
+    // The killed engine's threads hold the folder until they have closed its files.
+    let lock = std::fs::File::open(options.data_dir.join("engine.lock")).unwrap();
+    tokio::task::spawn_blocking(move || lock.lock()).await.unwrap().unwrap();
     // Damage the last entry. The node would drop an earlier one, since closing the state has flushed it.
     let mut damaged = false;
     for file in std::fs::read_dir(cluster.folder(NodeId(1)).join("log")).unwrap() {
