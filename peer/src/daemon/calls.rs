@@ -173,7 +173,7 @@ impl PoolDaemon {
             if content.is_relocated || following.is_some() {
                 self.update_source(id, content.source);
             } else {
-                let text = "this is on offer already, so nothing new was sent. To send it anew, withdraw it first";
+                let text = "this is on offer already, so nothing new was sent. To send it again, withdraw it first";
                 caller.event(Event::Warning { text: text.into() });
             }
             if let Some(Err(error)) = following.map(|it| self.open.follow(id, it)) {
