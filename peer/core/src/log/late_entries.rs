@@ -10,21 +10,18 @@
 //! | key in `Table::Kept` | value |
 //! |---|---|
 //! | `late/`, device | the last trusted counter; then the time of leaving, unless the device was revoked |
-//! | `seen/`, device, counter | when the entry arrived, if the cluster was unreachable then and has been since |
 
 use std::collections::BTreeMap;
 
 use rockpool_proto::DeviceId;
 
 use super::MessageLog;
+use super::arrivals::Arrivals;
 use crate::common::record::{Record, Table, View};
-use crate::entry::{EntryId, EntryRange, Kind, StoredEntry};
+use crate::entry::{EntryId, Kind, StoredEntry};
 use crate::roster::Directory;
 
 const CUTOFF_PREFIX: &[u8] = b"late/";
-const ARRIVAL_PREFIX: &[u8] = b"seen/";
-/// A chain's entries that arrive within this time share one record.
-const ARRIVAL_PRECISION_MS: u64 = 1_000;
 
 /// Where the trusted part of a departed device's chain ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,29 +42,19 @@ impl Cutoff {
 #[derive(Debug, Default)]
 pub(super) struct LateEntries {
     cutoffs: BTreeMap<DeviceId, Cutoff>,
-    arrivals_ms: BTreeMap<EntryId, u64>,
-    /// Whether the cluster is unreachable, so that a device may be revoked without our knowing.
-    pub(super) is_detached: bool,
+    pub(super) arrivals: Arrivals,
     revision: u64,
 }
 
 impl LateEntries {
     pub(super) fn load(view: &dyn View) -> LateEntries {
         let number = |bytes: &[u8]| bytes.first_chunk().copied().map(u64::from_be_bytes);
-        let mut late = LateEntries::default();
+        let mut late = LateEntries { arrivals: Arrivals::load(view), ..LateEntries::default() };
         view.scan(Table::Kept, CUTOFF_PREFIX, &mut |key, value| {
             let Some(device) = key.strip_prefix(CUTOFF_PREFIX) else { return false };
             let cutoff =
                 number(value).map(|counter| Cutoff { counter, confirmed: counter, left_ms: number(&value[8..]) });
             late.cutoffs.extend(DeviceId::try_from(device).ok().zip(cutoff));
-            true
-        });
-        view.scan(Table::Kept, ARRIVAL_PREFIX, &mut |key, value| {
-            let Some((device, counter)) = key.strip_prefix(ARRIVAL_PREFIX).and_then(<[u8]>::split_first_chunk) else {
-                return false;
-            };
-            let id = number(counter).map(|counter| EntryId { device: DeviceId(*device), counter });
-            late.arrivals_ms.extend(id.zip(number(value)));
             true
         });
         late
@@ -77,11 +64,6 @@ impl LateEntries {
     pub(super) fn includes(&self, id: EntryId, dated_ms: u64) -> bool {
         self.cutoffs.get(&id.device).is_some_and(|cutoff| cutoff.excludes(id.counter, dated_ms))
     }
-}
-
-fn arrival_record(id: EntryId, at_ms: Option<u64>) -> Record {
-    let key = [ARRIVAL_PREFIX, id.device.as_bytes(), &id.counter.to_be_bytes()].concat();
-    Record { table: Table::Kept, key, value: at_ms.map(|at_ms| at_ms.to_be_bytes().to_vec().into()) }
 }
 
 impl MessageLog {
@@ -96,8 +78,10 @@ impl MessageLog {
     /// that name, and a program that compares it is not misled.
     #[doc(hidden)]
     pub fn author_mark(&self, directory: &Directory, id: EntryId) -> &'static str {
-        // A member who is connected but has not heard of the removal yet vouches for what it gets meanwhile.
-        let is_dated_after = |since_ms| self.entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms);
+        // Only a ledger's replies tell the cluster's time. Without it, a member vouches for all that it got before it heard of the removal.
+        let is_dated_after = |since_ms| {
+            !self.clock_doubt.has_ledger && self.entry(id).is_some_and(|entry| entry.header.wall_ms > since_ms)
+        };
         match directory.device(id.device).and_then(|device| device.revoked_at_ms) {
             _ if !self.is_late(id) && !directory.invalid_since_ms(id.device).is_some_and(is_dated_after) => "",
             Some(_) => " [revoked device]",
@@ -122,10 +106,8 @@ impl MessageLog {
     }
 
     pub(super) fn record_arrival(&mut self, id: EntryId, wall_ms: u64) {
-        let last = self.late.arrivals_ms.range(EntryRange::whole(id.device).ids()).next_back();
-        if self.late.is_detached && last.is_none_or(|(_, last_ms)| last_ms.abs_diff(wall_ms) > ARRIVAL_PRECISION_MS) {
-            self.late.arrivals_ms.insert(id, wall_ms);
-            self.put_record(arrival_record(id, Some(wall_ms)));
+        if let Some(record) = self.late.arrivals.add(id, wall_ms, self.clock_doubt.cluster_ms) {
+            self.put_record(record);
         }
     }
 
@@ -146,6 +128,7 @@ impl MessageLog {
     pub(crate) fn update_late_entries(&mut self, directory: &Directory, is_attached: bool) -> Vec<EntryId> {
         let devices =
             Vec::from_iter(directory.members().flat_map(|member| &member.devices).map(|it| it.key.device_id()));
+        devices.iter().for_each(|device| self.late.arrivals.forget_old(*device, self.clock_doubt.cluster_ms));
         let has_just_departed = |device: &DeviceId| {
             let known = self.late.cutoffs.get(device).map(|it| it.left_ms);
             *device != self.me
@@ -176,15 +159,12 @@ impl MessageLog {
             }
             has_changed |= !std::mem::replace(&mut counts_vouches, true);
         }
-        self.late.is_detached = !is_attached;
+        self.late.arrivals.set_detached(!is_attached).into_iter().for_each(|record| self.put_record(record));
         if is_attached {
             for (device, cutoff) in self.late.cutoffs.clone().into_iter().filter(|(_, it)| it.confirmed < it.counter) {
                 self.store_cutoff(device, Some(Cutoff { confirmed: cutoff.counter, ..cutoff }));
             }
             self.confirm_deletions();
-            std::mem::take(&mut self.late.arrivals_ms)
-                .into_keys()
-                .for_each(|id| self.put_record(arrival_record(id, None)));
         }
         released
     }
@@ -199,9 +179,10 @@ impl MessageLog {
         if known.is_some_and(|known| known.left_ms == left_ms) {
             return known;
         }
-        let mut arrivals = self.late.arrivals_ms.range(EntryRange::whole(device).ids());
+        // What was trusted after a leaving stays so, if it arrived before the revocation.
+        let since_ms = known.and(directory.device(device)?.revoked_at_ms).unwrap_or(since_ms);
         let in_time =
-            arrivals.find(|(_, at_ms)| **at_ms > since_ms).map_or(u64::MAX, |(id, _)| id.counter.saturating_sub(1));
+            self.late.arrivals.first_after(device, since_ms).map_or(u64::MAX, |first| first.saturating_sub(1));
         let counter = self.last_trusted_counter(device).min(in_time);
         Some(Cutoff { counter, confirmed: counter, left_ms })
     }

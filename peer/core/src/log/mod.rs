@@ -24,6 +24,7 @@
 //!   seen, and no counter is ever reused.
 
 pub(crate) mod absence;
+mod arrivals;
 mod board;
 mod branches;
 mod chain;
@@ -480,7 +481,7 @@ impl MessageLog {
         self.forget_resolved_fork(&entry);
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
-        self.undo.is_recording = self.late.is_detached && entry.id.device != self.me;
+        self.undo.is_recording = self.late.arrivals.is_detached() && entry.id.device != self.me;
         self.drop_obsolete_bodies();
         if let Some(target) = self.retracted_by(directory, &entry) {
             self.delete_body_and_edits(target);

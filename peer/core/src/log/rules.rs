@@ -36,6 +36,9 @@ pub(crate) struct ClockDoubt {
     pub(crate) agreed_ms: Option<u64>,
     /// The time to date and sort entries by, if the cluster and a device both show this clock to be slow; otherwise 0.
     pub(crate) earliest_ms: u64,
+    /// The cluster's time, if it has told it since the pool was opened.
+    pub(crate) cluster_ms: Option<u64>,
+    pub(crate) has_ledger: bool,
 }
 
 /// A retention rule, and its progress through the log.

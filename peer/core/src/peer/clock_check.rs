@@ -53,7 +53,7 @@ impl ClockCheck {
         let (other_ms, lead_ms_max) = match (heard_ms, ledger_ms) {
             (Some(heard_ms), _) => (heard_ms, SKEW_MS_MAX),
             (None, Some(ledger_ms)) if now.time < self.believed_from => (ledger_ms, LEDGER_AGE_MS_MAX),
-            _ => return ClockDoubt::default(),
+            _ => return ClockDoubt { has_ledger: ledger_ms.is_some(), ..ClockDoubt::default() },
         };
         // To a clock that is far behind, new entries have no plausible date, and would look older than any rule.
         let is_far_behind = other_ms.saturating_sub(now.wall_ms) > DAY_MS;
@@ -67,6 +67,8 @@ impl ClockCheck {
         let better_ms =
             heard_ms.filter(|&ms| ms.abs_diff(now.wall_ms) > 2 * AGREEMENT_MS && (ms > now.wall_ms || may_go_back(ms)));
         ClockDoubt {
+            cluster_ms: heard_ms,
+            has_ledger: ledger_ms.is_some(),
             earliest_ms: if is_slow { estimate_ms } else { 0 },
             expiry_limit_ms: if is_far_behind {
                 Some(0)

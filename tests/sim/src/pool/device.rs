@@ -274,6 +274,9 @@ impl World {
         if let Some(peer) = &mut self.devices[device].peer {
             peer.handle_input(now, input);
         }
+        if let Some(peer) = self.devices[device].real_peer() {
+            self.checks.marks.note_witness(self.devices[device].pool, peer);
+        }
         self.copy_commits_to_home(device);
         self.drain_device_outputs(device)
     }

@@ -222,7 +222,9 @@ impl World {
                 if is_marked && out_since_ms[author].is_none() {
                     return Err(format!("{:?} is marked, although d{author} is a member", entry.id));
                 }
-                if !is_marked && out_since_ms[author].is_some_and(|out_ms| entry.header.wall_ms > out_ms) {
+                // A fast clock dates an earlier entry after the removal.
+                let is_known = device == author || self.checks.marks.was_witnessed(pool, author, entry.id);
+                if !is_marked && !is_known && out_since_ms[author].is_some_and(|out_ms| entry.header.wall_ms > out_ms) {
                     return Err(format!("{:?} has no mark, although d{author} wrote it after its removal", entry.id));
                 }
                 if message_text(&entry.body).is_some_and(|words| !shown.insert(words)) {

@@ -31,9 +31,26 @@ pub(super) struct MarkFacts {
     uploaded: BTreeSet<bytes::Bytes>,
     /// By pool and device, the counters that a mailbox has held.
     mailed: BTreeSet<(u64, usize, u64)>,
+    /// By pool and device, the most entries that another device had while it knew of no removal.
+    witnessed: BTreeMap<(u64, rockpool_proto::DeviceId), u64>,
 }
 
 impl MarkFacts {
+    pub(super) fn note_witness(&mut self, pool: u64, peer: &Peer) {
+        for (author, counter) in peer.log().have() {
+            if author != peer.device_id() && peer.directory().invalid_since_ms(author).is_none() {
+                let known = self.witnessed.entry((pool, author)).or_default();
+                *known = counter.max(*known);
+            }
+        }
+    }
+
+    /// Returns whether a member or the mailbox took an entry before it knew of its author's removal.
+    pub(super) fn was_witnessed(&self, pool: u64, author: usize, id: EntryId) -> bool {
+        self.witnessed.get(&(pool, id.device)).is_some_and(|last| id.counter <= *last)
+            || self.mailed.contains(&(pool, author, id.counter))
+    }
+
     /// Records a request that has reached a node.
     pub(super) fn note_request(&mut self, statement: &Statement) {
         if let Statement::Call { call: Call::Kept(StoredMessageCall::Mailbox(request)), .. } = statement {

@@ -1,0 +1,139 @@
+//! Tests of quotas and extreme values.
+
+use super::*;
+
+#[test]
+fn open_offers_of_one_device_are_bounded() {
+    let directory = directory(&[1]);
+    let mut log = empty_log(1);
+    for n in 0..limits::OFFERS_PER_DEVICE_MAX as u64 + 10 {
+        log.append(&keys(1), &directory, n, Body::FileOffer(offer(n)));
+    }
+    let offers = log.offers(&directory);
+    assert_eq!(offers.len(), limits::OFFERS_PER_DEVICE_MAX);
+    assert_eq!(offers.last().unwrap().1.name, "265");
+}
+
+#[test]
+fn extreme_counters_and_timestamps_are_harmless() {
+    let directory = directory(&[1, 2]);
+    let mut log = empty_log(2);
+    let first = signed_entry(1, 1, None, u64::MAX - 1, text("from the end of time"));
+    let hash = first.hash();
+    assert!(matches!(log.insert(&directory, first, 5_000), InsertOutcome::Entries(_)));
+    for counter in [u64::MAX, u64::MAX - 1, 1 << 32, (1 << 32) + 1] {
+        let far = signed_entry(1, counter, Some(hash), u64::MAX, text("far ahead"));
+        assert!(matches!(log.insert(&directory, far, 5_000), InsertOutcome::Early));
+    }
+    assert_eq!((log.chain_length(keys(1).device_id()), log.highest_seen_counter(keys(1).device_id())), (1, 1));
+    // Our own clock was not advanced.
+    assert_eq!(log.append(&keys(2), &directory, 5_000, text("now")).header.time.ms, 5_000);
+    assert_eq!(log.read_entry_page(keys(1).device_id(), u64::MAX, u64::MAX).len(), 0);
+    // A checkpoint at the highest counters, where no further entry can follow.
+    let end = u64::MAX - 1;
+    let header = Header { previous: Some(hash), first_kept: end, ..Header::default() };
+    let end = StoredEntry::write(&keys(1), POOL, end, header, text("the end"));
+    log.insert(&directory, end.clone(), 5_000);
+    log.insert(&directory, end, 5_000);
+    assert_eq!(ids(&log).iter().filter(|id| id.device == keys(1).device_id()).count(), 1);
+}
+
+#[test]
+fn checkpoint_near_maximum_counter_does_not_panic() {
+    for end in [u64::MAX, 1 << 62] {
+        let header = Header { previous: Some(EntryHash([0; 32])), first_kept: end - 2, ..Header::default() };
+        let sent = StoredEntry::write(&keys(1), POOL, end - 1, header, text("early")).to_wire();
+        let inserted =
+            StoredEntry::from_wire(POOL, sent).map(|entry| empty_log(2).insert(&directory(&[1, 2]), entry, 0));
+        assert_eq!(matches!(inserted, Ok(InsertOutcome::Early)), end < u64::MAX);
+    }
+}
+
+#[test]
+fn retracting_nonexistent_entries_uses_bounded_memory() {
+    let (mut log, directory, mut previous) = (empty_log(2), directory(&[1, 2]), None);
+    for counter in 1..3_000 {
+        let time = HybridTime { ms: counter, counter: 0 };
+        let header = Header { previous, time, first_kept: counter, ..Header::default() };
+        let entry = StoredEntry::write(&keys(1), POOL, counter, header, Body::Retract(entry_id_of(3, counter)));
+        previous = Some(entry.hash());
+        assert!(matches!(log.insert(&directory, entry, 0), InsertOutcome::Entries(_)));
+    }
+    assert!(log.retractions.len() < 1_500, "{}", log.retractions.len());
+}
+
+/// Returns a directory in which devices 1 and 2 belong to one account.
+fn single_account_directory() -> Directory {
+    let mut both = member(1, None);
+    both.devices.extend(member(2, None).devices);
+    let mut directory = Directory::default();
+    directory.put(both);
+    directory
+}
+
+#[test]
+fn enforces_device_and_account_storage_quotas() {
+    let (directory, mut disk) = (single_account_directory(), Memory::default());
+    let mut log = open_log(9, &disk);
+    log.quota = LogQuota { device_bytes: 10_000, account_bytes: 15_000 };
+    for n in [1, 2] {
+        let entries = text_chain(n, 40);
+        let taken = entries.iter().take_while(|entry| {
+            let inserted = log.insert(&directory, (*entry).clone(), 0);
+            assert!(matches!(inserted, InsertOutcome::Entries(_) | InsertOutcome::Full), "{inserted:?}");
+            matches!(inserted, InsertOutcome::Entries(_))
+        });
+        assert!((3..20).contains(&taken.count()));
+    }
+    let bytes = [1, 2].map(|n| log.quota_bytes_used(keys(n).device_id()));
+    assert!(bytes[0] > 9_000 && bytes[0] <= 10_000 && bytes[0] + bytes[1] <= 15_000, "{bytes:?}");
+    // The quota usage is the same after reopening, which does not read the bodies.
+    write_pending_batch(&mut log, &mut disk);
+    assert_eq!([1, 2].map(|n| open_log(9, &disk).quota_bytes_used(keys(n).device_id())), bytes);
+    // A retracted entry is charged only for its header.
+    let (retract, said) = (Body::Retract(entry_id_of(1, 1)), log.entry(entry_id_of(1, 1)).unwrap());
+    log.quota = LogQuota::default();
+    let last = log.entry(entry_id_of(1, log.chain_length(said.id.device))).unwrap();
+    let retract = signed_entry(1, last.id.counter + 1, Some(last.hash()), 9_000, retract);
+    assert!(matches!(log.insert(&directory, retract, 0), InsertOutcome::Entries(_)));
+    let counted = log.chains[&said.id.device].summary_at(1).unwrap().bytes;
+    assert_eq!(counted, chain::quota_cost(said.without_body().wire_bytes()));
+}
+
+#[test]
+fn honest_device_checkpoints_before_exceeding_its_quota() {
+    let directory = single_account_directory();
+    let quota = LogQuota { device_bytes: 40_000, account_bytes: 80_000 };
+    let (mut mine, mut theirs) = (empty_log(1), empty_log(9));
+    (mine.quota, theirs.quota) = (quota, quota);
+    let other = text_chain(2, 1).remove(0);
+    for log in [&mut mine, &mut theirs] {
+        log.insert(&directory, other.clone(), 5_000);
+    }
+    let mut say = |body: Body| {
+        for body in mine.checkpoint_if_near_quota(&directory).into_iter().chain([body]) {
+            let entry = mine.append(&keys(1), &directory, 5_000, body);
+            let inserted = theirs.insert(&directory, (*entry).clone(), 5_000);
+            assert!(matches!(inserted, InsertOutcome::Entries(_)), "{inserted:?}");
+        }
+    };
+    say(Body::Retract(other.id));
+    (0..500).for_each(|n| say(text(&n.to_string())));
+    for log in [&mine, &theirs] {
+        let kept = ids(log).len();
+        assert!((20..60).contains(&kept), "{kept}");
+        assert!(log.entry(entry_id_of(1, 1)).is_none() && log.is_retracted(&directory, other.id));
+    }
+    assert_eq!(ids(&mine), ids(&theirs));
+    // The retraction of another device's entry was rewritten after the checkpoint, so it also applies for a newcomer.
+    let mut newcomer = empty_log(3);
+    newcomer.insert(&directory, other.clone(), 5_000);
+    let (device, mut next) = (keys(1).device_id(), 1);
+    while next <= theirs.chain_length(device) {
+        for entry in theirs.read_entry_page(device, next, u64::MAX) {
+            newcomer.insert(&directory, StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(), 5_000);
+        }
+        next = newcomer.chain_length(device) + 1;
+    }
+    assert!(newcomer.is_retracted(&directory, other.id));
+}
