@@ -1,6 +1,5 @@
 //! Handlers for local API requests about files. Offers are made here; downloads go to the download manager.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -15,7 +14,6 @@ use super::pool_daemon::{PendingOffer, PoolDaemon};
 use super::storage::{OwnOffer, Storage};
 use crate::api::{ApiError, ErrorCode, Event, Reply, Request};
 use crate::files::Filter;
-use crate::files::Source;
 
 impl PoolDaemon {
     pub(super) fn on_call(&mut self, call: Call) {
@@ -125,21 +123,6 @@ impl PoolDaemon {
         self.open.end_followings_elsewhere(texts).map(unfollowed_warnings)
     }
 
-    /// Returns the other paths under which these files are on offer.
-    fn hard_links_to(&self, source: &Source) -> Vec<PathBuf> {
-        let sent =
-            BTreeMap::from_iter(source.files.iter().flatten().map(|it| ((it.stamp.device, it.stamp.inode), &it.path)));
-        let offered = self.storage.own_offers.values().flat_map(|own| own.source.files.iter().flatten());
-        let links = offered.filter(|it| {
-            let id = (it.stamp.device, it.stamp.inode);
-            // A file that was replaced since has given up its number.
-            id.1 != 0
-                && sent.get(&id).is_some_and(|path| **path != it.path)
-                && it.path.metadata().is_ok_and(|now| rockpool_os::file::device_and_inode(&now) == id)
-        });
-        links.filter_map(|it| rockpool_os::name::canonicalize(&it.path).ok()).collect()
-    }
-
     pub(super) fn on_offer_hashed(&mut self, prepared: offers::HashedOffer) {
         let offers::HashedOffer { caller, to, result } = prepared;
         let mut content = match result {
@@ -149,7 +132,8 @@ impl PoolDaemon {
             Err(error) => return caller.answer(Err(error)),
         };
         if to.is_some() {
-            match self.end_followings(self.hard_links_to(&content.source).into_iter(), &Caller::nobody()) {
+            let links = content.source.hard_links_in(self.storage.own_offers.values().map(|own| &*own.source));
+            match self.end_followings(links.into_iter(), &Caller::nobody()) {
                 Ok(warnings) => content.warnings.extend(warnings),
                 Err(error) => return caller.answer(Err(error)),
             }

@@ -118,6 +118,20 @@ impl Source {
     pub fn is_unchanged(&self) -> bool {
         self.files.iter().flatten().all(SourceFile::is_unchanged)
     }
+
+    /// Returns the other paths under which `others` hold these files.
+    pub(crate) fn hard_links_in<'a>(&self, others: impl Iterator<Item = &'a Source>) -> Vec<PathBuf> {
+        let paths: HashMap<_, _> =
+            self.files.iter().flatten().map(|it| ((it.stamp.device, it.stamp.inode), &it.path)).collect();
+        let links = others.flat_map(|other| other.files.iter().flatten()).filter(|it| {
+            let id = (it.stamp.device, it.stamp.inode);
+            // A file that was replaced since has given up its number.
+            id.1 != 0
+                && paths.get(&id).is_some_and(|path| **path != it.path)
+                && it.path.metadata().is_ok_and(|now| rockpool_os::file::device_and_inode(&now) == id)
+        });
+        links.filter_map(|it| rockpool_os::name::canonicalize(&it.path).ok()).collect()
+    }
 }
 
 /// The registry of servable files, by manifest root.
