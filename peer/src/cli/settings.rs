@@ -1,5 +1,7 @@
 //! The `pool settings` command. Owners set these; all except retention are recorded in the ledger.
 
+use std::io::IsTerminal;
+
 use clap::{Args, ValueEnum};
 use rockpool_device::operations::settings::{AllowedRoles, HistoryAccess, Settings, SettingsChange};
 use rockpool_proto::PoolId;
@@ -39,7 +41,7 @@ pub(super) struct SettingsArgs {
     /// Whether the cluster holds messages, encrypted, for devices that are offline; "off" deletes what it holds
     #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     mailbox: Option<bool>,
-    /// Do not ask for confirmation when a shorter --keep deletes messages
+    /// Do not ask for confirmation when a shorter --keep or --mailbox off deletes messages
     #[arg(long, short)]
     yes: bool,
 }
@@ -79,6 +81,13 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs
             &format!("Keep the messages of {name} only {keep}, and erase older ones on every device?"),
             yes,
         )?;
+    }
+    // Scripts that were written for earlier releases pass no --yes.
+    if mailbox == Some(false) && Settings::of(cluster, id).await?.mailbox {
+        note!(
+            "Switching the mailbox off deletes the messages that wait in it. They then arrive only from a device that has them."
+        );
+        confirm(context, "Switch it off?", yes || context.json || !std::io::stdin().is_terminal())?;
     }
     SettingsChange { inviters, announcers, guests, history, keep_seconds: keep.map(|keep| keep.0) }
         .make(cluster, id)

@@ -86,6 +86,7 @@ fn members_who_are_never_online_together_hold_a_conversation() -> Result<()> {
     assert_eq!(bob.must(&["pool", "settings", POOL])?["mailbox"], true);
     let refused = bob.run(&["pool", "settings", POOL, "--mailbox", "off"])?;
     assert!(refused.code == Some(4) && refused.stdout.contains("only an owner"), "{refused:?}");
+    assert!(refused.stderr.contains("deletes the messages that wait"), "{refused:?}");
 
     let first = [&["say", "oops"][..], &["say", "hello @cat"], &["whisper", "bob", "psst"], &["announce", "tide"]];
     let oops = text(&fixture.visit(ann, &[], &first)?[0]["id"])?;
