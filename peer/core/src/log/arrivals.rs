@@ -5,6 +5,7 @@
 //! | key in `Table::Kept` | value |
 //! |---|---|
 //! | `seen/`, device, counter | when this entry arrived, and those up to the next record |
+//! | `clock-lead` | how far this device's clock was ahead of the cluster's; then its reading at that moment |
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ use crate::common::record::{Record, Table, View};
 use crate::entry::{EntryId, EntryRange};
 
 const PREFIX: &[u8] = b"seen/";
+const LEAD_KEY: &[u8] = b"clock-lead";
 /// A chain's entries that arrive within this time share one record, once it has [`EXACT_RECORDS_MAX`].
 const PRECISION_MS: u64 = 1_000;
 const EXACT_RECORDS_MAX: usize = 64;
@@ -24,6 +26,8 @@ const RECENT_MS: u64 = 600_000;
 pub(super) struct Arrivals {
     times_ms: BTreeMap<EntryId, u64>,
     is_detached: bool,
+    lead_ms: u64,
+    lead_since_ms: u64,
 }
 
 impl Arrivals {
@@ -38,7 +42,24 @@ impl Arrivals {
             times_ms.extend(id.zip(number(value)));
             true
         });
-        Arrivals { is_detached: !times_ms.is_empty(), times_ms }
+        let [mut lead_ms, mut lead_since_ms] = [0; 2];
+        view.scan(Table::Kept, LEAD_KEY, &mut |key, value| {
+            if key == LEAD_KEY {
+                [lead_ms, lead_since_ms] = [0, 8].map(|at| value.get(at..).and_then(number).unwrap_or(0));
+            }
+            false
+        });
+        Arrivals { is_detached: !times_ms.is_empty(), times_ms, lead_ms, lead_since_ms }
+    }
+
+    /// Notes how fast this device's clock is, and returns the record to store. A lag is not kept: most end soon after a boot.
+    pub(super) fn compare_clocks(&mut self, wall_ms: u64, cluster_ms: u64) -> Option<Record> {
+        let lead_ms = wall_ms.saturating_sub(cluster_ms);
+        (lead_ms.abs_diff(self.lead_ms) > PRECISION_MS).then(|| {
+            (self.lead_ms, self.lead_since_ms) = (lead_ms, wall_ms);
+            let value = [lead_ms, wall_ms].into_iter().flat_map(u64::to_be_bytes).collect();
+            Record { table: Table::Kept, key: LEAD_KEY.to_vec(), value: Some(value) }
+        })
     }
 
     /// Returns whether the cluster is unreachable.
@@ -49,6 +70,8 @@ impl Arrivals {
     /// Notes an arrival, and returns the record to store.
     pub(super) fn add(&mut self, id: EntryId, wall_ms: u64, cluster_ms: Option<u64>) -> Option<Record> {
         self.forget_old(id.device, cluster_ms);
+        // A clock that was set back has lost its lead.
+        let wall_ms = if wall_ms < self.lead_since_ms { wall_ms } else { wall_ms.saturating_sub(self.lead_ms) };
         // The estimate of the cluster's time falls behind while the machine sleeps.
         let at_ms = if self.is_detached { wall_ms.max(cluster_ms.unwrap_or(0)) } else { cluster_ms? };
         let precision_ms = self.of_device(id.device).nth(EXACT_RECORDS_MAX).map_or(0, |_| PRECISION_MS);

@@ -105,6 +105,12 @@ impl MessageLog {
         })
     }
 
+    pub(crate) fn compare_clocks(&mut self, wall_ms: u64, cluster_ms: u64) {
+        if let Some(record) = self.late.arrivals.compare_clocks(wall_ms, cluster_ms) {
+            self.put_record(record);
+        }
+    }
+
     pub(super) fn record_arrival(&mut self, id: EntryId, wall_ms: u64) {
         if let Some(record) = self.late.arrivals.add(id, wall_ms, self.clock_doubt.cluster_ms) {
             self.put_record(record);

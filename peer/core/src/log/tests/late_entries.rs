@@ -122,3 +122,26 @@ fn backdated_revocation_makes_only_recent_entries_late() {
     log.update_late_entries(&directory, true);
     assert_eq!(log.author_mark(&directory, entry.id), "");
 }
+
+#[test]
+fn readers_fast_clock_undoes_no_timely_retraction_in_an_outage() {
+    // The second clock is corrected before the restart.
+    for lead_ms in [120_000, 0] {
+        let (mut disk, mut directory) = (Memory::default(), directory(&[1]));
+        let mut log = open_log(9, &disk);
+        log.compare_clocks(120_500, 500);
+        write_pending_batch(&mut log, &mut disk);
+
+        let mut log = open_log(9, &disk);
+        log.update_late_entries(&directory, false);
+        let said = signed_entry(1, 1, None, 1_000, text("said"));
+        let retraction = signed_entry(1, 2, Some(said.hash()), 1_001, Body::Retract(said.id));
+        let late = signed_entry(1, 3, Some(retraction.hash()), 1_002, text("late"));
+        for (entry, true_ms) in [(&said, 1_000), (&retraction, 2_000), (&late, 9_000)] {
+            log.insert(&directory, entry.clone(), true_ms + lead_ms);
+        }
+        directory.put(member(1, Some(5_000)));
+        log.update_late_entries(&directory, true);
+        assert!(log.entry(said.id).unwrap().is_dropped() && log.is_late(late.id));
+    }
+}

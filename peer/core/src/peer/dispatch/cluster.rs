@@ -78,7 +78,10 @@ impl Peer {
     pub(in crate::peer) fn handle_call_reply(&mut self, id: CallId, result: &Result<CallReply, CallError>) {
         let now = self.now.time;
         if let Some((call, reply)) = self.with_ledger(|ledger, _, outbox| ledger.accept_reply(outbox, id, result)) {
-            reply.into_iter().for_each(|reply| self.clock_check.handle_cluster_time(self.now, reply.now_ms));
+            if let Some(reply) = reply {
+                self.clock_check.handle_cluster_time(self.now, reply.now_ms);
+                self.log.compare_clocks(self.now.wall_ms, reply.now_ms);
+            }
             let reply = reply.filter(|reply| self.apply_commits(&reply.commits));
             self.with_ledger(|ledger, ctx, outbox| ledger.finish_call(ctx, outbox, call, reply));
         }
