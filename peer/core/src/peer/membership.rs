@@ -36,6 +36,8 @@ pub(super) struct Membership {
     roster: Roster,
     /// Whether the stream to the cluster is connected.
     attached: bool,
+    /// Whether a restore may have made the cluster forget a revocation or departure.
+    pub(super) cluster_may_be_behind: bool,
     /// Whether the user has disconnected this device from the pool.
     left: bool,
     /// Whether a removal entry has arrived that is not applied yet.
@@ -51,7 +53,16 @@ impl Membership {
     ) -> Membership {
         let (mut directory, roster) = (Directory::default(), Roster::default());
         let authority = Authority::open(local, secrets, view, members, &mut directory);
-        Membership { me: local.id, authority, directory, roster, attached: false, left: false, has_new_removal: false }
+        Membership {
+            me: local.id,
+            authority,
+            directory,
+            roster,
+            attached: false,
+            cluster_may_be_behind: false,
+            left: false,
+            has_new_removal: false,
+        }
     }
 
     // ---- Queries -----------------------------------------------------------------------------------------------------
@@ -247,9 +258,10 @@ impl Membership {
     pub(super) fn apply_removals(&mut self, log: &mut MessageLog) -> Vec<EntryId> {
         while self.update_removal_claims(log) {}
         self.authority.forget_completed_removals(&self.directory);
-        let mut released = log.update_late_entries(&self.directory, self.attached);
+        let is_informed = self.attached && !self.cluster_may_be_behind;
+        let mut released = log.update_late_entries(&self.directory, is_informed);
         while self.update_removal_claims(log) {
-            released.extend(log.update_late_entries(&self.directory, self.attached));
+            released.extend(log.update_late_entries(&self.directory, is_informed));
         }
         released
     }

@@ -174,6 +174,17 @@ impl Peer {
         self.clock_check.believe();
     }
 
+    /// Says whether the cluster may have lost changes in a restore. Others' deletions then stay reversible, as in an outage.
+    /// Returns whether that is news, in which case an input must follow.
+    #[doc(hidden)]
+    pub fn set_cluster_may_be_behind(&mut self, may_be: bool) -> bool {
+        let has_changed = std::mem::replace(&mut self.membership.cluster_may_be_behind, may_be) != may_be;
+        if has_changed {
+            self.apply_removals();
+        }
+        has_changed
+    }
+
     fn check_clock(&mut self) {
         let ledger_ms = self.membership.authority().ledger().map(|ledger| ledger.at_ms());
         self.links.stated_time.take().into_iter().for_each(|it| self.clock_check.handle_neighbour_time(it));

@@ -57,6 +57,8 @@ impl OpenPool {
                     Some(Ok(roster)) => {
                         let presence_epoch = welcome.presence_epoch;
                         let absence = welcome.absence.as_ref().map(Absence::from_wire);
+                        // The recovery check ends this.
+                        self.machine.peer.set_cluster_may_be_behind(true);
                         self.input(Input::Attached { presence_epoch, roster, members, absence });
                     }
                     _ => tracing::warn!("the cluster's welcome has no valid roster"),

@@ -59,6 +59,9 @@ impl OpenPool {
             Ok(wait) => self.recovery.wait = wait,
             Err(_) => self.recovery.needs_check = true,
         }
+        if self.machine.peer.set_cluster_may_be_behind(self.recovery.needs_check || self.recovery.wait.is_some()) {
+            self.input(Input::Timeout);
+        }
         self.check_for_divergence();
     }
 

@@ -199,6 +199,27 @@ impl<S: MailboxStore> Chain<'_, S> {
         Ok(())
     }
 
+    /// Deletes the first entry that was stored after a time, and all that follow it.
+    pub(super) fn truncate_after(&mut self, ms: u64) -> Outcome<(), S> {
+        let (mut bytes, mut first_late) = (0, None);
+        self.scan(self.range.first, |entry| {
+            if entry.stored_ms > ms {
+                first_late = Some(entry.header);
+            } else {
+                bytes += entry.quota_bytes();
+            }
+            first_late.is_none()
+        })?;
+        let Some(header) = first_late else { return Ok(()) };
+        if header.counter == self.range.first {
+            return self.clear();
+        }
+        self.store.delete_entries(self.author, header.counter, self.range.last)?;
+        (self.range.last, self.range.last_hash, self.range.bytes) = (header.counter - 1, header.previous_hash, bytes);
+        self.range.bodies_from = self.range.bodies_from.min(header.counter);
+        Ok(())
+    }
+
     /// Deletes all entries, and forgets where the range ended.
     pub(super) fn clear(&mut self) -> Outcome<(), S> {
         if !self.is_empty() {

@@ -379,10 +379,24 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
 
 /// Deletes the encrypted body of a retracted entry, if the mailbox holds it.
 pub fn retract<S: MailboxStore>(store: &mut S, author: DeviceId, counter: u64) -> Outcome<(), S> {
+    change_chain(store, author, |mut chain| chain.drop_content_at(counter))
+}
+
+/// Deletes what a device stored after a departure that a restored cluster had forgotten. Readers would trust it.
+#[doc(hidden)]
+pub fn discard_late<S: MailboxStore>(store: &mut S, author: DeviceId, departed_ms: u64) -> Outcome<(), S> {
+    change_chain(store, author, |mut chain| chain.truncate_after(departed_ms))
+}
+
+fn change_chain<S: MailboxStore>(
+    store: &mut S,
+    author: DeviceId,
+    change: impl FnOnce(Chain<'_, S>) -> Outcome<(), S>,
+) -> Outcome<(), S> {
     let Some((_, stored)) = store.devices()?.into_iter().find(|(device, _)| *device == author) else { return Ok(()) };
     let mut record: MailboxDeviceRecord = decode::<_, S::Error>(&stored)?;
     let Some(range) = &mut record.chain else { return Ok(()) };
-    Chain { store, author, range }.drop_content_at(counter)?;
+    change(Chain { store, author, range })?;
     store.put_usage(author, held_bytes(&record))?;
     Ok(store.put_device(author, Some(&encode(&record)))?)
 }

@@ -164,6 +164,24 @@ pub(crate) fn retract(tx: &mut Tx<'_>, pool: PoolId, author: DeviceId, counter: 
     rockpool_trust::mailbox::retract(&mut MailboxRows { tx, pool }, author, counter).map_err(to_db_error)
 }
 
+/// Deletes what a device stored after its departure from one pool or from all, which a restore had undone.
+pub(super) fn discard_late(
+    tx: &mut Tx<'_>,
+    only: Option<PoolId>,
+    device: DeviceId,
+    departed_us: i64,
+) -> Result<(), DbError> {
+    let departed_ms = departed_us.unsigned_abs() / 1_000;
+    for row in tx.query("SELECT pool_id FROM meta.mailbox_devices WHERE device_id = $1", &[uuid(&device.0)])? {
+        let pool = PoolId(row.uuid(0)?);
+        if only.is_none_or(|only| only == pool) {
+            rockpool_trust::mailbox::discard_late(&mut MailboxRows { tx, pool }, device, departed_ms)
+                .map_err(to_db_error)?;
+        }
+    }
+    Ok(())
+}
+
 /// Deletes the entries, keys and positions of a closed account's devices, in every pool.
 pub(crate) fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
     for device in tx.query("SELECT device_id FROM meta.devices WHERE account_id = $1", &[uuid(&account.0)])? {

@@ -78,7 +78,10 @@ pub(crate) fn apply(
     // Removals come last, because removing the last member deletes the pool.
     for (account, _) in membership::roles(tx, pool)? {
         let left_at_us = match after.people().get(&account) {
-            Some(Person { left: Some(left), .. }) if left.epoch >= first.epoch() => Some(to_us(left.ms)),
+            Some(person @ Person { left: Some(left), .. }) if left.epoch >= first.epoch() => {
+                discard_late_mail(tx, pool, person, left.ms)?;
+                Some(to_us(left.ms))
+            }
             // A first commit lists all members, and replaces what the tables said while the pool had no ledger.
             None if first.epoch() == Epoch(1) => None,
             // A returned commit may have admitted an account that was deleted since.
@@ -104,11 +107,19 @@ pub(crate) fn apply_lost_branch(
         // Somebody who has been invited again since stays, however often the branch is returned.
         let sql = "SELECT role FROM meta.members WHERE pool_id = $1 AND account_id = $2 AND joined_at <= $3";
         if tx.query_opt(sql, &[uuid(&pool.0), uuid(&account.0), time(to_us(branch.after.at_ms() + 1))])?.is_some() {
+            discard_late_mail(tx, pool, person, left.ms)?;
             effects.left.extend(membership::end(tx, pool, *account, Some(to_us(left.ms)))?);
             effects.changed_pools.push(pool);
         }
     }
     Ok(())
+}
+
+fn discard_late_mail(tx: &mut Tx<'_>, pool: PoolId, person: &Person, left_ms: u64) -> Result<(), DbError> {
+    person
+        .devices
+        .iter()
+        .try_for_each(|key| super::mailbox::discard_late(tx, Some(pool), key.device_id(), to_us(left_ms)))
 }
 
 /// Creates the row of a pool that is newer than the backup, and makes the pool wait for its other devices.
