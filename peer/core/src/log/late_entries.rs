@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `late/`, device | the last trusted counter; then the time of leaving, unless the device was revoked |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_proto::DeviceId;
 
@@ -43,6 +43,8 @@ impl Cutoff {
 pub(super) struct LateEntries {
     cutoffs: BTreeMap<DeviceId, Cutoff>,
     pub(super) arrivals: Arrivals,
+    /// Stored entries that the mailbox has confirmed, and whose effects are not applied yet.
+    mailed: Vec<EntryId>,
     revision: u64,
 }
 
@@ -84,8 +86,8 @@ impl MessageLog {
         };
         match directory.device(id.device).and_then(|device| device.revoked_at_ms) {
             _ if !self.is_late(id) && !directory.invalid_since_ms(id.device).is_some_and(is_dated_after) => "",
-            Some(_) => " [revoked device]",
-            None => " [former member]",
+            None if directory.invalid_since_ms(id.device).is_some() => " [former member]",
+            _ => " [revoked device]",
         }
     }
 
@@ -123,11 +125,27 @@ impl MessageLog {
         if let Some(cutoff) = self.late.cutoffs.get(&device).copied()
             && counter > cutoff.counter
             && counter == self.last_trusted_counter(device) + 1
-            && counter == self.chain_length(device) + 1
+            // A restored cluster may have forgotten the revocation.
+&& directory.invalid_since_ms(device).is_some()
+&& (counter == self.chain_length(device) + 1 || self.contains(entry))
             && directory.device(device).is_some_and(|author| entry.verify(&author.key).is_ok())
         {
             self.store_cutoff(device, Some(Cutoff { counter, confirmed: counter, ..cutoff }));
+            self.late.mailed.extend(self.contains(entry).then_some(entry.id));
         }
+    }
+
+    /// Returns whether the mailbox has confirmed late entries since the last [`MessageLog::update_late_entries`].
+    pub(crate) fn has_confirmed_entries(&self) -> bool {
+        !self.late.mailed.is_empty()
+    }
+
+    /// Returns the chain heads to report to the mailbox. They leave out late entries, so that it confirms those that it holds.
+    pub(crate) fn mailbox_heads(&self, directory: &Directory) -> impl Iterator<Item = (DeviceId, u64)> {
+        self.have().map(|(device, last)| match directory.invalid_since_ms(device) {
+            Some(_) => (device, last.min(self.last_trusted_counter(device))),
+            None => (device, last),
+        })
     }
 
     /// Applies the revocations, departures and vouches that are known now. Returns the entries that are no longer late.
@@ -142,7 +160,10 @@ impl MessageLog {
         };
         // After a departure the first round counts no vouches, or two thieves could keep each other trusted.
         let mut counts_vouches = !devices.iter().any(has_just_departed);
-        let (mut released, mut has_changed) = (Vec::new(), true);
+        let (mut released, mut has_changed) = (std::mem::take(&mut self.late.mailed), true);
+        for device in BTreeSet::from_iter(released.iter().map(|id| id.device)) {
+            self.reapply_entries_of(directory, device);
+        }
         // A released entry may vouch for others.
         while std::mem::take(&mut has_changed) {
             for &device in &devices {
@@ -178,7 +199,7 @@ impl MessageLog {
     fn cutoff_for(&self, directory: &Directory, device: DeviceId, is_attached: bool) -> Option<Cutoff> {
         let known = self.late.cutoffs.get(&device).copied();
         let Some(since_ms) = directory.invalid_since_ms(device) else {
-            // After a crash, the stored members may be older than the cutoff.
+            // After a crash or a restore, the list of members may be older than the cutoff.
             return known.filter(|cutoff| cutoff.left_ms.is_none() && !is_attached);
         };
         let left_ms = directory.device(device)?.revoked_at_ms.is_none().then_some(since_ms);

@@ -87,6 +87,10 @@ impl Membership {
         self.attached
     }
 
+    pub(super) fn knows_departures(&self) -> bool {
+        self.attached && !self.cluster_may_be_behind
+    }
+
     pub(super) fn has_left(&self) -> bool {
         self.left
     }
@@ -258,7 +262,7 @@ impl Membership {
     pub(super) fn apply_removals(&mut self, log: &mut MessageLog) -> Vec<EntryId> {
         while self.update_removal_claims(log) {}
         self.authority.forget_completed_removals(&self.directory);
-        let is_informed = self.attached && !self.cluster_may_be_behind;
+        let is_informed = self.knows_departures();
         let mut released = log.update_late_entries(&self.directory, is_informed);
         while self.update_removal_claims(log) {
             released.extend(log.update_late_entries(&self.directory, is_informed));

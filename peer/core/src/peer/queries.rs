@@ -50,6 +50,12 @@ impl Peer {
         self.membership.is_attached()
     }
 
+    /// Returns whether the cluster has told of all revocations and departures, so that a deletion can be final.
+    #[doc(hidden)]
+    pub fn knows_departures(&self) -> bool {
+        self.membership.knows_departures()
+    }
+
     /// Returns whether a device is a browser tab. A tab loses access to its offered files when it closes, and cannot
     /// withdraw them then.
     pub fn is_tab(&self, device: DeviceId) -> bool {

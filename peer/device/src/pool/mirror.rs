@@ -167,7 +167,7 @@ impl Mirror {
             };
             match offer.is_some_and(|id| is_erased(peer, id, root) && !is_also_anothers(id)) {
                 _ if self.limit.is_none() => Some(Request::Delete(root)),
-                true => peer.is_attached().then_some(Request::Delete(root)),
+                true => peer.knows_departures().then_some(Request::Delete(root)),
                 false => Some(Request::Retire(root)),
             }
         };
@@ -182,7 +182,7 @@ pub(super) fn must_wait_to_drop(peer: &Peer, root: Root, record: &DownloadRecord
         || offer_versions::has_unread_version(peer, root, record);
     let is_merging = record.offer.is_some_and(|id| peer.log().ids_of_offer(id, root).is_empty());
     // Without the cluster, a withdrawal may come from a device that is revoked already.
-    is_awaited || is_merging || !peer.is_attached()
+    is_awaited || is_merging || !peer.knows_departures()
 }
 
 /// Returns whether the offer of `root` that had this id was retracted or has expired, and was not sent again.

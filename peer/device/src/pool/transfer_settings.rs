@@ -139,7 +139,7 @@ impl OpenPool {
     /// Returns whether a mirror must keep nothing of an offer, not even in the trash.
     #[doc(hidden)]
     pub fn must_erase_copies_of(&self, offer: EntryId, root: Root) -> bool {
-        self.peer().is_attached() && super::mirror::is_erased(self.peer(), offer, root)
+        self.peer().knows_departures() && super::mirror::is_erased(self.peer(), offer, root)
     }
 
     pub(super) fn handle_mirror_request(&mut self, disk_bytes: Option<u64>) -> Result<Reply, ApiError> {

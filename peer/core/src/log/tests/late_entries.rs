@@ -145,3 +145,18 @@ fn readers_fast_clock_undoes_no_timely_retraction_in_an_outage() {
         assert!(log.entry(said.id).unwrap().is_dropped() && log.is_late(late.id));
     }
 }
+
+#[test]
+fn mailbox_confirms_an_entry_only_while_its_cluster_knows_of_the_revocation() {
+    let (mut directory, mut log, entry) = (Directory::default(), empty_log(9), text_chain(1, 1).remove(0));
+    set_cluster_time(&mut log, 1_000);
+    directory.put(member(1, Some(500)));
+    log.update_late_entries(&directory, true);
+    for (revoked_at_ms, mark) in [(None, " [revoked device]"), (Some(500), "")] {
+        directory.put(member(1, revoked_at_ms));
+        log.trust_mailed_entry(&directory, &entry);
+        log.insert(&directory, entry.clone(), 1_000);
+        assert_eq!(log.update_late_entries(&directory, false).contains(&entry.id), mark.is_empty());
+        assert_eq!(log.author_mark(&directory, entry.id), mark);
+    }
+}

@@ -226,7 +226,7 @@ impl Mailbox {
 
     fn request(&mut self, ctx: &MailboxContext<'_>) -> MailboxRequest {
         let id = |device: DeviceId| Bytes::copy_from_slice(&device.0);
-        let mut heads = Vec::from_iter(ctx.log.have());
+        let mut heads = Vec::from_iter(ctx.log.mailbox_heads(ctx.membership.directory()));
         // Former members' chains go last, in case a long-lived pool has too many.
         heads.sort_by_key(|(device, _)| !ctx.membership.authority().admits(*device));
         heads.truncate(MAILBOX_CHAINS_PER_CALL_MAX);

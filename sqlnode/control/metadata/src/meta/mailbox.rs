@@ -118,9 +118,10 @@ pub(crate) fn with_mailbox<'tx, T>(
     let keep_ms = retention_ms(tx, pool)?;
     let now_ms = u64::try_from(tx.trusted_us() / 1_000).unwrap_or_default();
     let arrival_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
+    let is_waiting = super::recovery_wait::is_on(tx, pool)?;
     let mut rows = MailboxRows { tx, pool };
     PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms)
-        .and_then(|mailbox| operation(mailbox.arriving_at(arrival_ms)))
+        .and_then(|mailbox| operation(mailbox.arriving_at(arrival_ms).keeping_fetched(is_waiting)))
         .map_err(to_db_error)
 }
 

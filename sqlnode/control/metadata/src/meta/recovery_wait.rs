@@ -28,6 +28,10 @@ pub(crate) fn record_report(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> 
     Ok(true)
 }
 
+pub(super) fn is_on(tx: &mut Tx<'_>, pool: PoolId) -> Result<bool, DbError> {
+    Ok(tx.query_opt("SELECT waits_until FROM meta.recovering_pools WHERE pool_id = $1", &[uuid(&pool.0)])?.is_some())
+}
+
 /// Returns what a pool still waits for. Ends the wait if that is nothing.
 pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<Option<RecoveryWait>, DbError> {
     let sql = "SELECT waits_until FROM meta.recovering_pools WHERE pool_id = $1";
@@ -44,12 +48,35 @@ pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
             break;
         }
     }
+    if devices.is_empty() {
+        devices = absent_spare_devices(tx, pool, ledger)?;
+    }
     if devices.is_empty() || seconds_left == 0 {
         return restore::end_wait(tx, pool).map(|()| None);
     }
     let and_more = devices.len() > NAMED_DEVICES_MAX;
     devices.truncate(NAMED_DEVICES_MAX);
     Ok(Some(RecoveryWait { devices, and_more, seconds_left }))
+}
+
+/// Names members' devices that have never opened the pool, nor connected since the restore. One may have revoked another.
+fn absent_spare_devices(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<Vec<String>, DbError> {
+    let Some(restore) = restore::latest(tx)? else { return Ok(Vec::new()) };
+    let sql = "SELECT device_id FROM meta.sessions \
+               WHERE account_id = $1 AND ended_at IS NULL AND access_expires_at <= $2 AND refresh_expires_at > $2";
+    let mut names = Vec::new();
+    for account in ledger.people().keys() {
+        for row in tx.query(sql, &[uuid(&account.0), time(restore.at_us)])? {
+            let device = DeviceId(row.uuid(0)?);
+            if !ledger.admits(device) {
+                names.extend(name_if_awaited(tx, pool, device)?);
+            }
+        }
+        if names.len() > NAMED_DEVICES_MAX {
+            break;
+        }
+    }
+    Ok(names)
 }
 
 /// Returns a device's name, unless it cannot be expected back: it is revoked, logged out or no active member's.

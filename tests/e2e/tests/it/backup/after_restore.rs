@@ -1,5 +1,6 @@
 //! Tests which clients, devices and nodes keep working when a restored cluster replaces the original.
 
+mod departed;
 mod pools;
 mod scene;
 mod sessions;

@@ -1,8 +1,6 @@
 //! Tests that pools survive a restore: devices return the lost ledger commits before the cluster orders new ones.
 
-use anyhow::{Context, Result};
-use rockpool_e2e::{Device, wait_until};
-use serde_json::Value;
+use anyhow::Result;
 
 use super::scene::{DEADLINE, Scene, invite, join, members, must_fail, pools, wait_problem, wait_recovered};
 
@@ -172,60 +170,4 @@ fn mailbox_of_the_backup_is_delivered_after_a_restore() -> Result<()> {
     scene.back_up()?;
     scene.restore()?;
     bob.open("reef")?.wait_message("in the backup").map(drop)
-}
-
-/// Opens the pool for one command, and returns its reply.
-fn visit(device: &Device, command: &[&str]) -> Result<Value> {
-    let mut open = device.open("reef")?;
-    wait_until("the cluster", DEADLINE, || device.must(&["status"]).ok().filter(|it| it["cluster_connected"] == true))?;
-    let reply = device.must(command)?;
-    device.must(&["close"])?;
-    open.process.wait(DEADLINE).map(|_| reply)
-}
-
-fn wait_texts(device: &Device, expected: &[&str]) -> Result<()> {
-    wait_until(&format!("{expected:?} at {}", device.name), DEADLINE, || {
-        let history = device.must(&["history"]).ok()?;
-        let kept = history.as_array()?.iter().filter(|it| it["retracted"] == false);
-        kept.map(|it| &it["text"]).eq(expected).then_some(())
-    })
-}
-
-#[test]
-fn revoked_device_that_returns_first_retracts_nothing_through_the_mailbox() -> Result<()> {
-    let mut scene = Scene::new()?;
-    let ([ann], stolen) = (scene.pool_of(["ann"])?, scene.device("stolen")?);
-    stolen.link(&ann)?;
-    ann.must(&["pool", "settings", "reef", "--mailbox", "on"])?;
-    let said = visit(&stolen, &["say", "fetched"])?;
-    let mut at_ann = ann.open("reef")?;
-    wait_texts(&ann, &["fetched"])?;
-    ann.must(&["close"])?;
-    at_ann.process.wait(DEADLINE)?;
-    visit(&stolen, &["say", "in the backup"])?;
-    scene.back_up()?;
-    ann.must(&["device", "revoke", stolen.must(&["whoami"])?["device_id"].as_str().context("an id")?])?;
-    scene.restore()?;
-
-    visit(&stolen, &["retract", said["id"].as_str().context("an id")?])?;
-    let _at_ann = ann.open("reef")?;
-    wait_texts(&ann, &["fetched", "in the backup"])
-}
-
-#[test]
-fn retraction_by_a_removed_member_is_undone_when_the_removal_returns() -> Result<()> {
-    let mut scene = Scene::new()?;
-    let [ann, bob, cat] = scene.pool_of(["ann", "bob", "cat"])?;
-    ann.must(&["pool", "settings", "reef", "--mailbox", "on"])?;
-    let said = visit(&bob, &["say", "kept"])?;
-    scene.back_up()?;
-    ann.must(&["pool", "remove", "reef", "bob", "--yes"])?;
-    scene.restore()?;
-
-    let _at_cat = cat.open("reef")?;
-    wait_texts(&cat, &["kept"])?;
-    visit(&bob, &["retract", said["id"].as_str().context("an id")?])?;
-    wait_texts(&cat, &[])?;
-    pools(&ann)?;
-    wait_texts(&cat, &["kept"])
 }
