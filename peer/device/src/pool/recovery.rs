@@ -14,6 +14,8 @@ use crate::home::resync::PoolFork;
 /// The ledger length up to which each new commit is copied at once. The copy is rewritten whole, so a longer ledger's
 /// waits for the next tick.
 const COPIED_AT_ONCE_MAX: u64 = 1_024;
+/// How long deletions stay reversible after a wait. The news of its end can overtake the revocation that ended it.
+const SETTLING_TICKS: u8 = 6;
 
 impl OpenPool {
     /// Runs after each input.
@@ -40,6 +42,8 @@ impl OpenPool {
                 }
             }
         }
+        self.recovery.settling_ticks = self.recovery.settling_ticks.saturating_sub(1);
+        self.update_cluster_trust();
         self.recheck_wait();
     }
 
@@ -59,10 +63,22 @@ impl OpenPool {
             Ok(wait) => self.recovery.wait = wait,
             Err(_) => self.recovery.needs_check = true,
         }
-        if self.machine.peer.set_cluster_may_be_behind(self.recovery.needs_check || self.recovery.wait.is_some()) {
+        self.update_cluster_trust();
+        self.check_for_divergence();
+    }
+
+    fn update_cluster_trust(&mut self) {
+        let watch = &mut self.recovery;
+        if watch.wait.is_some() {
+            watch.settling_ticks = SETTLING_TICKS;
+        }
+        if self
+            .machine
+            .peer
+            .set_cluster_may_be_behind(watch.needs_check || watch.is_checking || watch.settling_ticks > 0)
+        {
             self.input(Input::Timeout);
         }
-        self.check_for_divergence();
     }
 
     /// Handles a lost stream, or a failed attempt to open one.

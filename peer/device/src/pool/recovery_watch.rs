@@ -20,6 +20,8 @@ pub(super) struct RecoveryWatch {
     pub(super) ticks_since_resolved: Option<u32>,
     pub(super) wait: Option<RecoveryWait>,
     pub(super) needs_check: bool,
+    /// The ticks until the cluster's list of members counts as complete again.
+    pub(super) settling_ticks: u8,
     pub(super) is_checking: bool,
     pub(super) has_lost_cluster: bool,
     pub(super) sender: mpsc::Sender<CheckResult>,
@@ -40,6 +42,7 @@ impl RecoveryWatch {
             ticks_since_resolved: is_resolved.then_some(0),
             wait: None,
             needs_check: false,
+            settling_ticks: 0,
             is_checking: false,
             has_lost_cluster: false,
             sender,

@@ -64,7 +64,7 @@ pub struct PoolMailbox<'a, S> {
     account_room: u64,
     cluster_room: u64,
     stored_bytes: u64,
-    keeps_fetched: bool,
+    kept_authors: Vec<DeviceId>,
 }
 
 impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
@@ -88,7 +88,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             account_room: u64::MAX,
             cluster_room: u64::MAX,
             stored_bytes: 0,
-            keeps_fetched: false,
+            kept_authors: Vec::new(),
         })
     }
 
@@ -103,10 +103,10 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         PoolMailbox { arrival_ms: arrival_ms.max(self.now_ms), ..self }
     }
 
-    /// Keeps the entries that all have fetched, while a restored pool waits. If a revocation returns, they prove what came in time.
+    /// Keeps these authors' entries even if all have fetched them.
     #[doc(hidden)]
-    pub fn keeping_fetched(self, keeps_fetched: bool) -> Self {
-        PoolMailbox { keeps_fetched, ..self }
+    pub fn keeping_fetched(self, kept_authors: Vec<DeviceId>) -> Self {
+        PoolMailbox { kept_authors, ..self }
     }
 
     /// Stores what `caller` sends, deletes what every device has, and returns what the caller lacks.
@@ -338,7 +338,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     fn prune_chain(&mut self, author: DeviceId) -> Outcome<(), S> {
         let readers = self.admitted.iter().filter(|reader| **reader != author);
         let fetched = readers.map(|reader| self.head(*reader, author)).min().unwrap_or(u64::MAX);
-        let fetched = if self.keeps_fetched { 0 } else { fetched };
+        let fetched = if self.kept_authors.contains(&author) { 0 } else { fetched };
         let (now_ms, keep_ms) = (self.now_ms, self.keep_ms);
         self.chain(author).prune(fetched, now_ms, keep_ms)
     }
@@ -394,14 +394,6 @@ pub fn retract<S: MailboxStore>(store: &mut S, author: DeviceId, counter: u64) -
 /// Deletes what a device stored after a departure that a restored cluster had forgotten. Readers would trust it.
 #[doc(hidden)]
 pub fn discard_late<S: MailboxStore>(store: &mut S, author: DeviceId, departed_ms: u64) -> Outcome<(), S> {
-    // The rest stays until the readers have reported what they still trust.
-    for (reader, stored) in store.devices()? {
-        let mut record: MailboxDeviceRecord = decode::<_, S::Error>(&stored)?;
-        if reader != author && head_in(&record.heads, author) > 0 {
-            record.heads.retain(|head| head.device_id != author.0[..]);
-            store.put_device(reader, Some(&encode(&record)))?;
-        }
-    }
     change_chain(store, author, |mut chain| chain.truncate_after(departed_ms))
 }
 

@@ -9,7 +9,7 @@ use rockpool_trust::mailbox::{MailboxError, MailboxStore, PoolMailbox};
 use rockpool_types::Value;
 
 use super::ledgers::LedgerCache;
-use crate::database::{Backend, DbError, Refusal, RefusalKind, Tx, count, uuid};
+use crate::database::{Backend, DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 pub(super) const TABLES: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS meta.mailbox_devices (
@@ -118,11 +118,23 @@ pub(crate) fn with_mailbox<'tx, T>(
     let keep_ms = retention_ms(tx, pool)?;
     let now_ms = u64::try_from(tx.trusted_us() / 1_000).unwrap_or_default();
     let arrival_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
-    let is_waiting = super::recovery_wait::is_on(tx, pool)?;
+    let kept = authors_in_doubt(tx, pool, ledger)?;
     let mut rows = MailboxRows { tx, pool };
     PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms)
-        .and_then(|mailbox| operation(mailbox.arriving_at(arrival_ms).keeping_fetched(is_waiting)))
+        .and_then(|mailbox| operation(mailbox.arriving_at(arrival_ms).keeping_fetched(kept)))
         .map_err(to_db_error)
+}
+
+/// Returns the devices whose revocation a restore has undone or may have. Their mail proves to readers what came in time.
+fn authors_in_doubt(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<Vec<DeviceId>, DbError> {
+    let restore = super::restore::latest(tx)?.filter(|it| tx.now_us().abs_diff(it.at_us) / 1_000 < MAILBOX_LIFE_MS);
+    let Some(restore) = restore else { return Ok(Vec::new()) };
+    if super::recovery_wait::is_on(tx, pool)? {
+        return Ok(ledger.people().values().flat_map(|person| &person.devices).map(|key| key.device_id()).collect());
+    }
+    let sql = "SELECT d.device_id FROM meta.mailbox_devices m JOIN meta.devices d ON d.device_id = m.device_id \
+               WHERE m.pool_id = $1 AND d.revoked_at <= $2";
+    tx.query(sql, &[uuid(&pool.0), time(restore.at_us)])?.iter().map(|row| row.uuid(0).map(DeviceId)).collect()
 }
 
 fn retention_ms(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<u64>, DbError> {

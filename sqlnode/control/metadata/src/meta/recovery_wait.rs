@@ -48,8 +48,8 @@ pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
             break;
         }
     }
-    if devices.is_empty() {
-        devices = absent_spare_devices(tx, pool, ledger)?;
+    if devices.len() <= NAMED_DEVICES_MAX {
+        devices.extend(absent_spare_devices(tx, pool, ledger)?);
     }
     if devices.is_empty() || seconds_left == 0 {
         return restore::end_wait(tx, pool).map(|()| None);

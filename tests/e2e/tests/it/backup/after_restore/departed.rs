@@ -111,8 +111,8 @@ fn mirror_keeps_a_file_that_a_removed_member_retracts() -> Result<()> {
     bob.must(&["retract", &format!("{}:1", bob.must(&["whoami"])?["device_id"].as_str().context("an id")?)])?;
     let lists = |count| (cat.must(&["offers"]).ok()?.as_array()?.len() == count).then_some(());
     wait_until("the retraction", DEADLINE, || lists(0))?;
-    // A mirror deletes at its next tick.
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    // Asking makes the mirror act at once.
+    cat.must(&["mirror", "reef"])?;
     pools(&ann)?;
     wait_until("the offer and its copy", DEADLINE, || lists(1).and(is_mirrored())).map(drop)
 }
