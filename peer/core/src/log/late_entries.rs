@@ -126,8 +126,8 @@ impl MessageLog {
             && counter > cutoff.counter
             && counter == self.last_trusted_counter(device) + 1
             // A restored cluster may have forgotten the revocation.
-&& directory.invalid_since_ms(device).is_some()
-&& (counter == self.chain_length(device) + 1 || self.contains(entry))
+            && directory.invalid_since_ms(device).is_some()
+            && (counter == self.chain_length(device) + 1 || self.contains(entry))
             && directory.device(device).is_some_and(|author| entry.verify(&author.key).is_ok())
         {
             self.store_cutoff(device, Some(Cutoff { counter, confirmed: counter, ..cutoff }));
