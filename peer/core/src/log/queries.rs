@@ -145,8 +145,17 @@ impl MessageLog {
     /// Returns whether an entry was validly retracted: by its author's account, by a vote, or by a moderator.
     pub fn is_retracted(&self, directory: &Directory, id: EntryId) -> bool {
         self.retracted_by_vote.contains(&id)
-            || self.retracting_devices(id).any(|device| directory.same_account(device, id.device))
+            || self.is_retracted_by_author(directory, id)
             || self.is_deleted_by_moderator(directory, id)
+    }
+
+    pub(crate) fn is_retracted_by_author(&self, directory: &Directory, id: EntryId) -> bool {
+        self.retracting_devices(id).any(|device| directory.same_account(device, id.device))
+    }
+
+    /// Returns the entries that a retraction names, with or without permission.
+    pub(crate) fn retraction_targets(&self) -> impl Iterator<Item = EntryId> {
+        self.retractions.keys().copied()
     }
 
     /// Returns whether an entry was validly retracted by a vote, or by another device than its own.

@@ -185,6 +185,13 @@ impl Peer {
         has_changed
     }
 
+    /// Names the cluster's last restore; empty if it had none. Returns whether that is news, in which case an input must follow.
+    #[doc(hidden)]
+    pub fn set_restore_id(&mut self, id: &[u8]) -> bool {
+        self.stored_messages
+            .handle_restore(conversation::Conversation { membership: &self.membership, log: &self.log }, id)
+    }
+
     fn check_clock(&mut self) {
         let ledger_ms = self.membership.authority().ledger().map(|ledger| ledger.at_ms());
         self.links.stated_time.take().into_iter().for_each(|it| self.clock_check.handle_neighbour_time(it));

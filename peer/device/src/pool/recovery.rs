@@ -65,6 +65,9 @@ impl OpenPool {
         }
         self.update_cluster_trust();
         self.check_for_divergence();
+        if self.machine.peer.set_restore_id(self.home.resync_state().restore_id.as_bytes()) {
+            self.input(Input::Timeout);
+        }
     }
 
     fn update_cluster_trust(&mut self) {

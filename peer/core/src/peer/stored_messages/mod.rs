@@ -9,6 +9,7 @@
 //! `inbox` handles what the cluster sends back, and `records` holds the durable state.
 
 mod inbox;
+mod lost_retractions;
 mod records;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use rockpool_proto::{AccountId, Epoch};
 use rockpool_trust::{Action, Motion, RuleViolation};
 
 use self::inbox::{Inbox, current_text, mentions_of, recipient_name, recorded_id};
+use self::lost_retractions::LostRetractions;
 use self::records::{NoticeRecords, PendingRequest};
 use super::conversation::Conversation;
 use super::links::Links;
@@ -96,6 +98,7 @@ enum BackgroundCall {
     /// Fetch notices, including the announcements up to this epoch.
     Collect(Epoch),
     MarkRead(Vec<EntryId>),
+    RetractAgain(EntryId),
 }
 
 /// An announcement whose entry is not durable yet.
@@ -111,6 +114,7 @@ struct PendingAnnouncement {
 pub(super) struct StoredMessages {
     records: NoticeRecords,
     inbox: Inbox,
+    lost_retractions: LostRetractions,
     rng: Rng,
     announcing: BTreeMap<CommandId, PendingAnnouncement>,
     calls: BTreeMap<CallId, (CommandId, FollowUp)>,
@@ -125,6 +129,7 @@ impl StoredMessages {
         StoredMessages {
             records: NoticeRecords::open(view),
             inbox: Inbox::default(),
+            lost_retractions: LostRetractions::open(view),
             rng: local.seed.derive_rng("kept"),
             announcing: BTreeMap::new(),
             calls: BTreeMap::new(),
@@ -135,12 +140,12 @@ impl StoredMessages {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
-        self.backoff_until
+        self.backoff_until.into_iter().chain(self.lost_retractions.poll_timeout()).min()
     }
 
     /// Takes the records that must be persisted.
     pub(super) fn take_records(&mut self) -> impl Iterator<Item = Record> {
-        self.records.take_records()
+        self.records.take_records().chain(self.lost_retractions.take_records())
     }
 
     // ---- The inbox ---------------------------------------------------------------------------------------------------
@@ -312,6 +317,16 @@ impl StoredMessages {
         None
     }
 
+    /// Returns whether this restore of the cluster is news.
+    pub(super) fn handle_restore(
+        &mut self,
+        Conversation { membership, log }: Conversation<'_>,
+        restore_id: &[u8],
+    ) -> bool {
+        let own = log.retraction_targets().filter(|id| membership.is_own_account(id.device));
+        self.lost_retractions.handle_restore(restore_id, own)
+    }
+
     /// Returns whether an announcement's entry is still to be read from the log by its id.
     pub(super) fn is_about_to_pin(&self) -> bool {
         self.announcing.values().any(|announcement| announcement.entry.is_some())
@@ -331,6 +346,7 @@ impl StoredMessages {
         self.deposit_announcements(ctx);
         self.inbox.process(ctx.now.wall_ms, ctx.conversation, &mut self.records, ctx.outbox);
         self.backoff_until.take_if(|until| *until <= ctx.now.time);
+        self.lost_retractions.handle_time(ctx.now.time);
         let is_free = self.background_call.is_none() && self.backoff_until.is_none();
         let may_call =
             ctx.conversation.membership.is_online() && ctx.conversation.membership.authority().allows_stored_messages();
@@ -439,7 +455,18 @@ impl StoredMessages {
             return Some((BackgroundCall::Collect(announced), StoredMessageCall::Collect(missing)));
         }
         let read = self.inbox.newly_read(&self.records);
-        (!read.is_empty()).then(|| (BackgroundCall::MarkRead(read.clone()), StoredMessageCall::MarkRead(read)))
+        if !read.is_empty() {
+            return Some((BackgroundCall::MarkRead(read.clone()), StoredMessageCall::MarkRead(read)));
+        }
+        let Conversation { membership, log } = ctx.conversation;
+        while let Some(id) = self.lost_retractions.due() {
+            // Checked only now, since a retraction can turn out to be a revoked device's.
+            if log.is_retracted_by_author(membership.directory(), id) {
+                return Some((BackgroundCall::RetractAgain(id), StoredMessageCall::Retract(id)));
+            }
+            self.lost_retractions.forget(id);
+        }
+        None
     }
 
     fn finish_background_call(
@@ -459,6 +486,7 @@ impl StoredMessages {
                 self.records.defer_until_restart(request)
             }
             (BackgroundCall::PendingRequest(request), _) => self.records.finish_request(request),
+            (BackgroundCall::RetractAgain(id), result) => self.lost_retractions.handle_reply(now, id, result.is_ok()),
             (BackgroundCall::MarkRead(read), _) => self.inbox.handle_marked_read(&read),
             (BackgroundCall::Collect(announced), result) => {
                 if let Ok(StoredMessageReply::Collected { deposits, muted }) = result {

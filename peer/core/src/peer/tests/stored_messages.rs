@@ -134,3 +134,28 @@ fn pending_cluster_requests_survive_crash_and_run_once() {
         );
     }
 }
+
+#[test]
+fn author_repeats_each_retraction_once_after_a_restore() {
+    let mut world = pool_with_cat_offline();
+    let retracted = [(); 80].map(|()| send_mention(&mut world, BOB));
+    send_mention(&mut world, BOB);
+    for id in retracted {
+        run_command(&mut world, Command::Retract(id)).unwrap();
+    }
+    world.stored_message_calls.clear();
+    let repeated_within = |world: &mut World, seconds: u64| {
+        for node in [ANN, BOB] {
+            world.nodes[node].peer.as_mut().unwrap().set_restore_id(b"first");
+            world.deliver_input(node, Input::Timeout);
+        }
+        world.run_for(seconds * 1_000_000);
+        let id = |call: &StoredMessageCall| if let StoredMessageCall::Retract(id) = call { Some(*id) } else { None };
+        Vec::from_iter(world.stored_message_calls.iter().rev().filter_map(id))
+    };
+    let paced = repeated_within(&mut world, 45).len();
+    assert!((65..70).contains(&paced), "{paced}");
+    world.kill(ANN);
+    start(&mut world, ANN);
+    assert_eq!(repeated_within(&mut world, 60), retracted);
+}
