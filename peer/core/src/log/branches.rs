@@ -50,6 +50,12 @@ impl MessageLog {
         EntryId { device: pin.device, counter: by.unwrap_or(pin.counter) }
     }
 
+    /// Returns a reference to an entry that survives its renumbering.
+    #[doc(hidden)]
+    pub fn pin_of(&self, id: EntryId) -> Option<EntryPin> {
+        Some(EntryPin { device: id.device, counter: id.counter, hash: self.hash_of(id)?.0 })
+    }
+
     /// Returns the id of a pinned entry or of its replacement, if the log has either.
     #[doc(hidden)]
     pub fn find_pinned(&self, pin: EntryPin) -> Option<EntryId> {

@@ -31,7 +31,7 @@ pub(crate) struct AcceptRule {
     pub(crate) max_bytes: u64,
     /// The device's entries up to this counter have been handled, or are older than the rule.
     pub(crate) handled_counter: u64,
-    /// The later offers that have been handled: each one's counter, and the start of its content's id.
+    /// The later offers that have been handled: each entry's counter and hash.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) handled: BTreeSet<(u64, String)>,
 }

@@ -1,6 +1,6 @@
 //! Decides which offers of accepted devices to download, and when.
 //!
-//! A rule records each offer that it has handled with its content, since offers become ready in any order, and a sender's
+//! A rule records each offer that it has handled with its hash, since offers become ready in any order, and a sender's
 //! restore gives their counters to other entries. An offer is handled only once its files have arrived or the user has given
 //! them up, since an unfinished download may be lost in a crash or give way to another version.
 
@@ -13,6 +13,7 @@ use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{EntryId, Peer, Root};
 use rockpool_proto::DeviceId;
 use rockpool_proto::limits::OFFERS_PER_DEVICE_MAX;
+use rockpool_trust::EntryPin;
 
 use super::open::OpenPool;
 use super::{offer_versions, view};
@@ -39,14 +40,12 @@ pub(super) enum Decision {
 
 /// Returns a device's open offers that its rule has not handled, oldest first.
 pub(super) fn pending_offers(peer: &Peer, device: DeviceId, rule: &AcceptRule) -> Vec<(EntryId, Root)> {
-    let is_handled = |id: EntryId, root: Root| {
-        let key = content_key(root);
-        let mut same = rule.handled.iter().filter(|(_, content)| *content == key);
-        same.any(|&(counter, _)| peer.log().ids_of_offer(EntryId { device, counter }, root).contains(&id))
-    };
+    let handled = BTreeSet::from_iter(rule.handled.iter().filter_map(|(counter, hash)| {
+        peer.log().find_pinned(EntryPin { device, counter: *counter, hash: hex::decode(hash).ok()?.try_into().ok()? })
+    }));
     let mut offers = Vec::from_iter(peer.offers().into_iter().map(|(id, offer)| (id, offer.manifest_root)));
-    offers.retain(|&(id, root)| {
-        (id.device == device && id.counter > rule.handled_counter && !is_handled(id, root))
+    offers.retain(|&(id, _)| {
+        (id.device == device && id.counter > rule.handled_counter && !handled.contains(&id))
             && !view::is_blocked(peer, id)
             && !peer.log().is_late(id)
     });
@@ -55,7 +54,8 @@ pub(super) fn pending_offers(peer: &Peer, device: DeviceId, rule: &AcceptRule) -
 
 /// Records these offers, and folds the oldest records into the rule's counter.
 pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule, offers: &[(EntryId, Root)]) {
-    rule.handled.extend(offers.iter().map(|(id, root)| (id.counter, content_key(*root))));
+    let pins = offers.iter().filter_map(|(id, _)| peer.log().pin_of(*id));
+    rule.handled.extend(pins.map(|pin| (pin.counter, hex::encode(pin.hash))));
     let first_pending = pending_offers(peer, device, rule).iter().map(|(id, _)| id.counter).min().unwrap_or(u64::MAX);
     let surplus = rule.handled.iter().rev().skip(OFFERS_PER_DEVICE_MAX);
     if let Some(last) = surplus.map(|(counter, _)| *counter).find(|counter| *counter < first_pending) {
@@ -76,10 +76,6 @@ pub(super) fn skip_known_offers(peer: &Peer, device: DeviceId, mut rule: AcceptR
 pub(super) fn has_arrived(open: &OpenPool, manager: &DownloadManager<ApiError>, root: Root) -> bool {
     manager.is_idle(root)
         && manager.record(root).is_some_and(|it| it.state == RecordState::Finished && !open.is_mirrored(it))
-}
-
-fn content_key(root: Root) -> String {
-    format!("{:.16}", root.to_string())
 }
 
 pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule: &AcceptRule, id: EntryId) -> Decision {
