@@ -153,9 +153,9 @@ impl MessageLog {
         self.retracting_devices(id).any(|device| directory.same_account(device, id.device))
     }
 
-    /// Returns the entries that a retraction names, with or without permission.
-    pub(crate) fn retraction_targets(&self) -> impl Iterator<Item = EntryId> {
-        self.retractions.keys().copied()
+    /// Returns the entries that a retraction names, with or without permission, and whether one of ours does.
+    pub(crate) fn retraction_targets(&self) -> impl Iterator<Item = (EntryId, bool)> {
+        self.retractions.iter().map(|(id, by)| (*id, by.iter().any(|by| by.device == self.me)))
     }
 
     /// Returns whether an entry was validly retracted by a vote, or by another device than its own.

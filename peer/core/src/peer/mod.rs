@@ -188,8 +188,7 @@ impl Peer {
     /// Names the cluster's last restore; empty if it had none. Returns whether that is news, in which case an input must follow.
     #[doc(hidden)]
     pub fn set_restore_id(&mut self, id: &[u8]) -> bool {
-        self.stored_messages
-            .handle_restore(conversation::Conversation { membership: &self.membership, log: &self.log }, id)
+        self.stored_messages.handle_restore(&self.log, id)
     }
 
     fn check_clock(&mut self) {

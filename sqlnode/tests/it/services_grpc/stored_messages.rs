@@ -148,3 +148,23 @@ async fn an_unreadable_deposit_is_an_error() {
     let collected = kept.collect(bob.authorized(wire::CollectRequest { pool_id, lacking: Vec::new() })).await;
     assert_eq!(collected.unwrap_err().code(), Code::Internal);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sweep_deletes_retracted_copies_only_after_the_wait_of_a_restored_pool() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let (pool, mut kept) = (Bytes::from(node.create_pool(&ann, &[&bob]).await), node.stored_messages_client());
+    kept.deposit(ann.authorized(deposit_request(&pool, &ann, 101, &[&bob]))).await.unwrap();
+    let begin_wait = "INSERT INTO meta.recovering_pools (pool_id) SELECT pool_id FROM meta.pools";
+    node.database.transaction(|tx| tx.execute_script(begin_wait)).await.unwrap();
+    for counter in 1..=101 {
+        kept.retract(ann.authorized(message_ref(&pool, &ann, counter))).await.unwrap();
+    }
+    for left in [1, 0] {
+        sweep::sweep(&node.database).await.unwrap();
+        assert_eq!(count_rows(&node, "SELECT 1 FROM meta.deposits").await, left);
+        assert_eq!(pending_counts(&node, &pool, &bob).await, (0, 0));
+        assert_eq!(kept.save(bob.authorized(saved_copy(&pool, &ann, 1))).await.unwrap_err().code(), Code::NotFound);
+        node.database.transaction(|tx| tx.execute_script("DELETE FROM meta.recovering_pools")).await.unwrap();
+    }
+}

@@ -1,9 +1,9 @@
-//! Repeats the account's retractions at a restored cluster, whose backup may have copies of the retracted messages.
+//! Repeats retractions at a restored cluster, whose backup may have copies of the retracted messages.
 //!
 //! | key in `Table::Kept` | value |
 //! |---|---|
 //! | `lost/` | the id of the last restore that was handled |
-//! | `lost/`, device, counter | empty: this entry's retraction is still to be repeated |
+//! | `lost/`, device, counter | for a retraction that is still to be repeated: 1 if this device wrote it, else 0 |
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -23,6 +23,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct LostRetractions {
     restore_id: Vec<u8>,
     pending: BTreeSet<EntryId>,
+    /// Other devices' retractions, which wait until it is known whether those were revoked.
+    unconfirmed: BTreeSet<EntryId>,
     /// The chains take turns, so that the latest retractions of each come first.
     last_device: Option<DeviceId>,
     calls: usize,
@@ -37,32 +39,42 @@ impl LostRetractions {
             match key.strip_prefix(PREFIX) {
                 None => return false,
                 Some([]) => lost.restore_id = value.to_vec(),
-                Some(id) => lost.pending.extend(decode(id)),
+                Some(id) if value == [1] => lost.pending.extend(decode(id)),
+                Some(id) => lost.unconfirmed.extend(decode(id)),
             }
             true
         });
         lost
     }
 
-    /// Queues the retractions, and returns `true`, unless this restore was handled before.
-    pub(super) fn handle_restore(&mut self, restore_id: &[u8], retracted: impl Iterator<Item = EntryId>) -> bool {
+    /// Returns whether this restore is news.
+    pub(super) fn handle_restore(&mut self, restore_id: &[u8]) -> bool {
         if restore_id.is_empty() || restore_id == self.restore_id {
             return false;
         }
         (self.restore_id, self.calls) = (restore_id.to_vec(), 0);
-        for id in retracted {
-            self.pending.insert(id);
-            self.write(key(id), Some(Vec::new()));
-        }
+
         self.write(PREFIX.to_vec(), Some(restore_id.to_vec()));
         true
+    }
+
+    /// Queues an entry's retraction, if the cluster was ever restored.
+    pub(super) fn add(&mut self, id: EntryId, is_ours: bool) {
+        if !self.restore_id.is_empty() {
+            let queue = if is_ours { &mut self.pending } else { &mut self.unconfirmed };
+            queue.insert(id);
+            self.write(key(id), Some(vec![is_ours.into()]));
+        }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.paused_until
     }
 
-    pub(super) fn handle_time(&mut self, now: Time) {
+    pub(super) fn advance(&mut self, now: Time, knows_departures: bool) {
+        if knows_departures {
+            self.pending.append(&mut self.unconfirmed);
+        }
         self.paused_until.take_if(|until| *until <= now);
     }
 

@@ -39,6 +39,7 @@ use crate::common::record::{Record, View};
 use crate::common::rng::Rng;
 use crate::common::time::{Now, Time};
 use crate::entry::{Body, EntryId, StoredEntry, Text};
+use crate::log::MessageLog;
 
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
@@ -184,6 +185,12 @@ impl StoredMessages {
     /// Checks whether an entry that has just become readable mentions the user, or is announced.
     pub(super) fn handle_readable_entry(&mut self, conversation: Conversation<'_>, entry: &Arc<StoredEntry>) {
         self.inbox.handle_entry(conversation, entry);
+        let Conversation { membership, log } = conversation;
+        if let Some(target) = log.retracted_by(membership.directory(), entry)
+            && !self.records.has_request(PendingRequest::Retract(target))
+        {
+            self.lost_retractions.add(target, entry.id.device == log.local_device_id());
+        }
     }
 
     // ---- Commands ----------------------------------------------------------------------------------------------------
@@ -318,13 +325,12 @@ impl StoredMessages {
     }
 
     /// Returns whether this restore of the cluster is news.
-    pub(super) fn handle_restore(
-        &mut self,
-        Conversation { membership, log }: Conversation<'_>,
-        restore_id: &[u8],
-    ) -> bool {
-        let own = log.retraction_targets().filter(|id| membership.is_own_account(id.device));
-        self.lost_retractions.handle_restore(restore_id, own)
+    pub(super) fn handle_restore(&mut self, log: &MessageLog, restore_id: &[u8]) -> bool {
+        let is_news = self.lost_retractions.handle_restore(restore_id);
+        if is_news {
+            log.retraction_targets().for_each(|(id, is_ours)| self.lost_retractions.add(id, is_ours));
+        }
+        is_news
     }
 
     /// Returns whether an announcement's entry is still to be read from the log by its id.
@@ -346,7 +352,7 @@ impl StoredMessages {
         self.deposit_announcements(ctx);
         self.inbox.process(ctx.now.wall_ms, ctx.conversation, &mut self.records, ctx.outbox);
         self.backoff_until.take_if(|until| *until <= ctx.now.time);
-        self.lost_retractions.handle_time(ctx.now.time);
+        self.lost_retractions.advance(ctx.now.time, ctx.conversation.membership.knows_departures());
         let is_free = self.background_call.is_none() && self.backoff_until.is_none();
         let may_call =
             ctx.conversation.membership.is_online() && ctx.conversation.membership.authority().allows_stored_messages();
@@ -460,8 +466,11 @@ impl StoredMessages {
         }
         let Conversation { membership, log } = ctx.conversation;
         while let Some(id) = self.lost_retractions.due() {
+            // Other members repeat their own.
+            let is_our_task =
+                membership.is_own_account(id.device) || membership.directory().invalid_since_ms(id.device).is_some();
             // Checked only now, since a retraction can turn out to be a revoked device's.
-            if log.is_retracted_by_author(membership.directory(), id) {
+            if is_our_task && log.is_retracted_by_author(membership.directory(), id) {
                 return Some((BackgroundCall::RetractAgain(id), StoredMessageCall::Retract(id)));
             }
             self.lost_retractions.forget(id);

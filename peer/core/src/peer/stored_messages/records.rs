@@ -127,6 +127,10 @@ impl NoticeRecords {
         self.set_notice_state(reason, id, self.notice_state(reason, id).map(|mark| NoticeState { read: true, ..mark }));
     }
 
+    pub(super) fn has_request(&self, request: PendingRequest) -> bool {
+        self.requests.contains_key(&request)
+    }
+
     pub(super) fn request_count(&self) -> usize {
         self.requests.len()
     }

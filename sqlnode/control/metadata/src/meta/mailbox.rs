@@ -9,6 +9,7 @@ use rockpool_trust::mailbox::{MailboxError, MailboxStore, PoolMailbox};
 use rockpool_types::Value;
 
 use super::ledgers::LedgerCache;
+use super::stored_messages::{self, MessageId};
 use crate::database::{Backend, DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 pub(super) const TABLES: &[&str] = &[
@@ -84,9 +85,7 @@ impl MailboxStore for MailboxRows<'_, '_> {
     }
 
     fn is_retracted(&mut self, author: DeviceId, counter: u64) -> Result<bool, DbError> {
-        let sql = "SELECT counter FROM meta.retractions WHERE pool_id = $1 AND device_id = $2 AND counter = $3";
-        let params = self.params(author, [count(counter)]);
-        Ok(self.tx.query_opt(sql, &params)?.is_some())
+        stored_messages::is_retracted(self.tx, MessageId { pool: self.pool, device: author, counter })
     }
 
     fn delete_notice(&mut self, author: DeviceId, counter: u64) -> Result<(), DbError> {
@@ -95,7 +94,7 @@ impl MailboxStore for MailboxRows<'_, '_> {
                    WHERE pool_id = $1 AND device_id = $2 AND counter = $3 AND left_by IS NOT NULL";
         let params = self.params(author, [count(counter)]);
         let Some(row) = self.tx.query_opt(sql, &params)? else { return Ok(()) };
-        let header = EntryHeader::decode(super::stored_messages::decode_deposit(row.bytes(0)?)?.header);
+        let header = EntryHeader::decode(stored_messages::decode_deposit(row.bytes(0)?)?.header);
         if header.is_ok_and(|header| matches!(header.kind(), EntryKind::Text | EntryKind::FileOffer)) {
             self.tx
                 .execute("DELETE FROM meta.deposits WHERE pool_id = $1 AND device_id = $2 AND counter = $3", &params)?;

@@ -38,6 +38,7 @@ pub(crate) mod compat;
 pub mod convert;
 mod exchange_keys;
 pub mod guests;
+pub(crate) mod held_retractions;
 pub mod invites;
 pub mod leases;
 pub mod ledgers;

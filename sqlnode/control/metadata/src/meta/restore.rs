@@ -6,7 +6,7 @@
 //!   meta.deleted_pools          tombstones, so that a device cannot return a pool that was deleted
 //! ```
 
-use rockpool_proto::PoolId;
+use rockpool_proto::{DeviceId, PoolId};
 use rockpool_types::Value;
 
 use super::ledgers;
@@ -78,12 +78,28 @@ fn begin_waits_after(tx: &mut Tx<'_>, after: PoolId) -> Result<Option<PoolId>, D
 
 /// Makes a pool wait for all its devices, including those that reported after an earlier restore.
 pub(super) fn begin_wait(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
-    end_wait(tx, pool)?;
+    clear_wait(tx, pool)?;
     tx.execute("INSERT INTO meta.recovering_pools (pool_id) VALUES ($1)", &[uuid(&pool.0)]).map(drop)
 }
 
 /// Lets a pool accept new commits.
 pub(crate) fn end_wait(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
+    clear_wait(tx, pool)?;
+    super::held_retractions::apply_batch(tx, pool).map(drop)
+}
+
+/// Undoes what a device did after its departure from one pool or from all, which the restore had lost.
+pub(super) fn discard_late(
+    tx: &mut Tx<'_>,
+    only: Option<PoolId>,
+    device: DeviceId,
+    departed_us: i64,
+) -> Result<(), DbError> {
+    super::held_retractions::discard_late(tx, only, device, departed_us)?;
+    super::mailbox::discard_late(tx, only, device, departed_us)
+}
+
+fn clear_wait(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
     tx.execute("DELETE FROM meta.recovering_pools WHERE pool_id = $1", &[uuid(&pool.0)])?;
     tx.execute("DELETE FROM meta.returned_devices WHERE pool_id = $1", &[uuid(&pool.0)]).map(drop)
 }

@@ -142,7 +142,7 @@ pub(super) fn revoke_own_device(
     effects: &mut Effects,
 ) -> Result<(), DbError> {
     if accounts::device(tx, id)?.is_some_and(|device| device.account == account && device.revoked_at_us.is_none()) {
-        super::mailbox::discard_late(tx, None, id, at_us)?;
+        super::restore::discard_late(tx, None, id, at_us)?;
         effects.to_revoke.push((id, at_us));
     }
     Ok(())

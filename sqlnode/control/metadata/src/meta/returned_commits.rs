@@ -119,7 +119,7 @@ fn discard_late_mail(tx: &mut Tx<'_>, pool: PoolId, person: &Person, left_ms: u6
     person
         .devices
         .iter()
-        .try_for_each(|key| super::mailbox::discard_late(tx, Some(pool), key.device_id(), to_us(left_ms)))
+        .try_for_each(|key| super::restore::discard_late(tx, Some(pool), key.device_id(), to_us(left_ms)))
 }
 
 /// Creates the row of a pool that is newer than the backup, and makes the pool wait for its other devices.

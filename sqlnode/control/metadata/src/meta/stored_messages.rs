@@ -17,6 +17,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 use rockpool_trust::{EntryPin, LedgerChange};
 use rockpool_types::Value;
 
+use super::held_retractions;
 use crate::database::{DbError, Refusal, RefusalKind, Row, Tx, count, time, uuid};
 
 /// Identifies one entry of a pool's message log.
@@ -31,11 +32,11 @@ pub struct MessageId {
 
 impl MessageId {
     /// Returns SQL parameters: this id as `$1` to `$3`, followed by `more`.
-    fn to_params_with<const N: usize>(self, more: [Value; N]) -> Vec<Value> {
+    pub(super) fn to_params_with<const N: usize>(self, more: [Value; N]) -> Vec<Value> {
         [uuid(&self.pool.0), uuid(&self.device.0), count(self.counter)].into_iter().chain(more).collect()
     }
 
-    fn from_row(row: &Row) -> Result<MessageId, DbError> {
+    pub(super) fn from_row(row: &Row) -> Result<MessageId, DbError> {
         Ok(MessageId { pool: PoolId(row.uuid(0)?), device: DeviceId(row.uuid(1)?), counter: row.count(2)? })
     }
 }
@@ -81,7 +82,8 @@ pub fn saved(tx: &mut Tx<'_>, account: AccountId) -> Result<Vec<(MessageId, Vec<
     let sql = "SELECT pool_id, device_id, counter, sealed FROM meta.saved WHERE account_id = $1 \
                ORDER BY account_id, pool_id, device_id, counter";
     let rows = tx.query(sql, &[uuid(&account.0)])?;
-    rows.iter().map(|row| Ok((MessageId::from_row(row)?, row.bytes(3)?.to_vec()))).collect()
+    let copies = rows.iter().map(|row| Ok((MessageId::from_row(row)?, row.bytes(3)?.to_vec())));
+    held_retractions::hide(tx, copies.collect::<Result<_, DbError>>()?, |(id, _)| *id)
 }
 
 /// Deletes an account's saved copy of a message, if there is one.
@@ -165,14 +167,19 @@ pub fn notices(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<Vec<
     let sql = "SELECT pool_id, device_id, counter FROM meta.readers \
                WHERE pool_id = $1 AND account_id = $2 AND notified_at >= $3 ORDER BY notified_at DESC LIMIT $4";
     let rows = tx.query(sql, &[uuid(&pool.0), uuid(&account.0), since, count(NOTICES_MAX as u64)])?;
-    rows.iter().map(MessageId::from_row).collect()
+    visible_ids(tx, &rows)
+}
+
+fn visible_ids(tx: &mut Tx<'_>, rows: &[Row]) -> Result<Vec<MessageId>, DbError> {
+    held_retractions::hide(tx, rows.iter().map(MessageId::from_row).collect::<Result<_, _>>()?, |id| *id)
 }
 
 /// Lists the announcements that are stored for a pool.
 pub fn announcements(tx: &mut Tx<'_>, pool: PoolId) -> Result<Vec<MessageId>, DbError> {
     let sql = "SELECT pool_id, device_id, counter FROM meta.deposits WHERE pool_id = $1 AND announced_epoch > 0 \
                ORDER BY announced_epoch";
-    tx.query(sql, &[uuid(&pool.0)])?.iter().map(MessageId::from_row).collect()
+    let rows = tx.query(sql, &[uuid(&pool.0)])?;
+    visible_ids(tx, &rows)
 }
 
 /// Returns whether a member has read a deposited notice or announcement on any device.
@@ -217,20 +224,29 @@ pub fn follow_ledger(tx: &mut Tx<'_>, pool: PoolId, epoch: Epoch, change: Ledger
 /// Deletes all stored copies of a message, saved, deposited or in the mailbox, with its notices and read marks, and records a
 /// tombstone.
 pub fn retract(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
-    tx.execute(of_message!("DELETE FROM meta.saved WHERE"), &id.to_params_with([]))?;
-    tx.execute(of_message!("DELETE FROM meta.deposits WHERE"), &id.to_params_with([]))?;
-    super::mailbox::retract(tx, id.pool, id.device, id.counter)?;
+    delete_copies(tx, id)?;
     let row = id.to_params_with([time(tx.now_us())]);
     let sql = "INSERT INTO meta.retractions (pool_id, device_id, counter, retracted_at) VALUES ($1, $2, $3, $4) \
                ON CONFLICT DO NOTHING";
     tx.execute(sql, &row).map(drop)
 }
 
+pub(super) fn delete_copies(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
+    tx.execute(of_message!("DELETE FROM meta.saved WHERE"), &id.to_params_with([]))?;
+    tx.execute(of_message!("DELETE FROM meta.deposits WHERE"), &id.to_params_with([]))?;
+    super::mailbox::retract(tx, id.pool, id.device, id.counter)
+}
+
+pub(super) fn is_retracted(tx: &mut Tx<'_>, id: MessageId) -> Result<bool, DbError> {
+    let tombstone = tx.query_opt(of_message!("SELECT counter FROM meta.retractions WHERE"), &id.to_params_with([]))?;
+    Ok(tombstone.is_some() || held_retractions::is_held(tx, id)?)
+}
+
 fn must_not_be_retracted(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
-    match tx.query_opt(of_message!("SELECT counter FROM meta.retractions WHERE"), &id.to_params_with([]))? {
-        Some(_) => {
+    match is_retracted(tx, id)? {
+        true => {
             Err(Refusal::new(RefusalKind::NotFound, "This message was taken back, so no copy of it is kept.").into())
         }
-        None => Ok(()),
+        false => Ok(()),
     }
 }

@@ -89,6 +89,7 @@ pub async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
         while delete_expired_batch(database, expiring).await? > 0 {}
     }
     super::orphans::sweep(database).await?;
+    super::held_retractions::sweep(database).await?;
     super::mailbox::sweep(database).await
 }
 

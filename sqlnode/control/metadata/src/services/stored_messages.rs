@@ -13,7 +13,7 @@ use super::Services;
 use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::restrictions::{self, Subject};
 use crate::meta::stored_messages::{self, MessageId};
-use crate::meta::{accounts, convert, pools, unlinked_devices, validate};
+use crate::meta::{accounts, convert, held_retractions, pools, restore, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 type ReplyResult<T> = Result<Response<T>, Status>;
@@ -126,11 +126,16 @@ impl Kept for Services {
     }
 
     async fn retract(&self, request: Request<wire::KeptMessage>) -> ReplyResult<wire::KeptDone> {
-        let account = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?.account;
-        let id = parse_message_id(request.into_inner())?;
+        let caller = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?;
+        let (account, id) = (caller.account, parse_message_id(request.into_inner())?);
         self.run_as_member(id.pool, account, |tx| {
+            let is_own = accounts::device(tx, id.device)?.is_some_and(|device| device.account == account);
+            // An author who has left cannot repeat a lost retraction, so each member does it for their own copy.
+            if !is_own && restore::latest(tx)?.is_some() {
+                return stored_messages::delete_saved(tx, account, id).map(|()| wire::KeptDone {});
+            }
             accounts::own_device(tx, account, id.device)?;
-            stored_messages::retract(tx, id).map(|()| wire::KeptDone {})
+            held_retractions::retract(tx, id, caller.device).map(|()| wire::KeptDone {})
         })
         .await
     }

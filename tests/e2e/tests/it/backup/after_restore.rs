@@ -2,6 +2,7 @@
 
 mod departed;
 mod pools;
+mod saved;
 mod scene;
 mod sessions;
 

@@ -1,7 +1,6 @@
 //! Tests that pools survive a restore: devices return the lost ledger commits before the cluster orders new ones.
 
-use anyhow::{Context, Result};
-use rockpool_e2e::wait_until;
+use anyhow::Result;
 
 use super::scene::{DEADLINE, Scene, invite, join, members, must_fail, pools, wait_problem, wait_recovered};
 
@@ -171,28 +170,4 @@ fn mailbox_of_the_backup_is_delivered_after_a_restore() -> Result<()> {
     scene.back_up()?;
     scene.restore()?;
     bob.open("reef")?.wait_message("in the backup").map(drop)
-}
-
-#[test]
-fn restored_copy_of_a_retracted_message_is_deleted_again() -> Result<()> {
-    let mut scene = Scene::new()?;
-    let [ann] = scene.pool_of(["ann"])?;
-    let _at_ann = ann.open("reef")?;
-    let save = |text| -> Result<String> {
-        let id = ann.must(&["say", text])?["id"].as_str().context("an id")?.to_owned();
-        wait_until("the saved copy", DEADLINE, || ann.must(&["save", &id]).ok()).map(|_| id)
-    };
-    let wait_deleted = || {
-        wait_until("the copy's deletion", DEADLINE, || {
-            let saved = ann.must(&["saved"]).ok()?;
-            saved["saved"].as_array()?.iter().map(|it| &it["text"]).eq(["kept"]).then_some(())
-        })
-    };
-    save("kept")?;
-    let regretted = save("regretted")?;
-    scene.back_up()?;
-    ann.must(&["retract", &regretted])?;
-    wait_deleted()?;
-    scene.restore()?;
-    wait_deleted()
 }
