@@ -65,3 +65,19 @@ pub mod peer {
         include!(concat!(env!("OUT_DIR"), "/rockpool.peer.v1.rs"));
     }
 }
+
+/// The live schemas of the packages that have grown since their Rust types were released. Unchanged items are re-exports.
+#[doc(hidden)]
+pub mod internal {
+    pub mod meta {
+        pub mod v1 {
+            pub use crate::meta::v1::*;
+            include!(concat!(env!("OUT_DIR"), "/internal/rockpool.meta.v1.rs"));
+        }
+    }
+
+    /// Converts between the released and the live type of one message. Fields that `To` lacks are dropped.
+    pub fn convert<To: prost::Message + Default>(from: &impl prost::Message) -> To {
+        To::decode(from.encode_to_vec().as_slice()).expect("fields are only added to a message")
+    }
+}

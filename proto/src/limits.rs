@@ -158,6 +158,9 @@ pub const STROKES_PER_DEVICE_MAX: usize = 50_000;
 pub const ERASURE_SPANS_MAX: usize = 32;
 /// The maximum number of consecutive log entries of one device whose strokes a single whiteboard snapshot replaces.
 pub const SNAPSHOT_ENTRIES_MAX: u64 = 1_024;
+/// The most entries that one entry replaces: its original, and the entries that the original had replaced.
+#[doc(hidden)]
+pub const ENTRIES_REPLACED_MAX: usize = 6;
 /// The maximum number of bytes in the signed header of a message log's entry.
 pub const ENTRY_HEADER_BYTES_MAX: usize = 2 * 1024;
 /// The maximum size in bytes of a message log entry's body. With its header, the entry fits into one frame between

@@ -40,7 +40,7 @@ pub use self::error::EntryError;
 pub use self::id::{EntryHash, EntryId};
 pub use self::preview::{OfferPreview, PreviewError};
 use self::replaced::TargetField;
-pub(crate) use self::replaced::{Lineage, REPLACED_MAX, Replaced};
+pub(crate) use self::replaced::{Lineage, Replaced};
 pub use self::stroke::{EntryRange, Snapshot, Span, Stroke};
 use crate::compat::format_1;
 use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};
@@ -288,7 +288,7 @@ impl StoredEntry {
             _ if is_sealed => Body::Sealed,
             _ => Body::decode(kind, entry.body.slice(SALT_BYTES..)),
         };
-        let replaces = header.replaces.iter().take(REPLACED_MAX);
+        let replaces = header.replaces.iter().take(limits::ENTRIES_REPLACED_MAX);
         let replaces = replaces.filter_map(|replaced| Replaced::from_wire(replaced, header.counter)).collect();
         Ok(StoredEntry {
             id: EntryId { device, counter: header.counter },
@@ -327,6 +327,12 @@ impl StoredEntry {
     /// Returns the reference (id and hash) by which the ledger names this entry.
     pub fn pin(&self) -> EntryPin {
         EntryPin { device: self.id.device, counter: self.id.counter, hash: self.hash.0 }
+    }
+
+    /// Returns the entries of abandoned branches that this one replaces.
+    #[doc(hidden)]
+    pub fn replaced_to_wire(&self) -> Vec<wire::ReplacedEntry> {
+        self.replaces.iter().copied().map(Replaced::to_wire).collect()
     }
 
     /// Converts to the wire type without copying header or body.

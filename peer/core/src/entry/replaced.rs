@@ -7,9 +7,6 @@ use rockpool_proto::peer::v1 as wire;
 use super::body::Kind;
 use super::id::EntryHash;
 
-/// The most entries that one entry replaces: its original, and the entries that the original had replaced.
-pub(crate) const REPLACED_MAX: usize = 6;
-
 /// An entry that its author has abandoned and written again under a higher counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Replaced {
@@ -20,7 +17,7 @@ pub(crate) struct Replaced {
 }
 
 impl Replaced {
-    pub(super) fn to_wire(self) -> wire::ReplacedEntry {
+    pub(crate) fn to_wire(self) -> wire::ReplacedEntry {
         let hash = Bytes::copy_from_slice(&self.hash.0);
         wire::ReplacedEntry { first_counter: self.first, counter: self.counter, hash }
     }

@@ -13,6 +13,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use rockpool_proto::limits::ENTRIES_REPLACED_MAX;
 use rockpool_proto::{DeviceId, Epoch};
 use rockpool_trust::EntryPin;
 use rockpool_trust::identity::DeviceKeys;
@@ -23,8 +24,7 @@ use super::renumbering::Renumbering;
 use crate::common::record::Record;
 use crate::entry::clock::successor;
 use crate::entry::{
-    Body, EntryHash, EntryId, Format, Header, Kind, Lineage, OrderKey, REPLACED_MAX, Replaced, StoredEntry, Stroke,
-    Whisper,
+    Body, EntryHash, EntryId, Format, Header, Kind, Lineage, OrderKey, Replaced, StoredEntry, Stroke, Whisper,
 };
 use crate::roster::Directory;
 
@@ -67,7 +67,7 @@ impl MessageLog {
     /// branch. `None` means that no entries may be sent yet, since they could look like equivocation.
     pub(super) fn replacements_before(&self, device: DeviceId, first: u64) -> Option<Vec<Arc<StoredEntry>>> {
         let chain = self.chains.get(&device)?;
-        let counters: Vec<u64> = chain.replacements_at(first.saturating_sub(1)).take(REPLACED_MAX).collect();
+        let counters: Vec<u64> = chain.replacements_at(first.saturating_sub(1)).take(ENTRIES_REPLACED_MAX).collect();
         let is_undurable = counters.iter().any(|counter| *counter > self.have_of(device));
         if is_undurable || (device == self.me && self.has_displaced()) {
             return None;
@@ -253,7 +253,7 @@ impl MessageLog {
         let chain = self.chains.entry(self.me).or_default();
         let replaced = Replaced { first: *first, counter: original.id.counter, hash: original.hash() };
         let inherited = original.replaces.iter().copied().filter(|it| !chain.contains(it.counter, it.hash));
-        let replaces = [replaced].into_iter().chain(inherited).take(REPLACED_MAX).collect();
+        let replaces = [replaced].into_iter().chain(inherited).take(ENTRIES_REPLACED_MAX).collect();
         let target_hash = original.target_hash.filter(|_| body != Body::Later);
         let lineage = Lineage { follows_format_1: chain.ends_in_format_1(), replaces, target_hash };
         let key = self.keys.get_key_value(&Epoch(original.header.group_epoch)).or(self.keys.last_key_value());

@@ -7,6 +7,7 @@ use rockpool_proto::DeviceId;
 use rockpool_trust::Ledger;
 
 use super::{Peer, Upload};
+use crate::api::call::Call;
 use crate::api::delivery::Delivery;
 use crate::api::stored_messages::{Notice, NoticeReason};
 use crate::common::time::Time;
@@ -168,6 +169,12 @@ impl Peer {
     /// Returns whether known missing messages may belong between this entry and the message shown before it.
     pub fn has_gap_before(&self, entry: &StoredEntry) -> bool {
         self.replication.has_gap_before(self.directory(), &self.log, entry.id)
+    }
+
+    /// Returns the entry of which a call saves or deletes copies, if this device has at least its header.
+    #[doc(hidden)]
+    pub fn subject_of(&self, call: &Call) -> Option<Arc<StoredEntry>> {
+        self.stored_messages.subject_of(self.conversation(), call)
     }
 
     /// Returns the user's mentions or the pool's pinned announcements, oldest first.

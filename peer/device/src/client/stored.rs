@@ -4,8 +4,8 @@ use bytes::Bytes;
 use rockpool_peer_core::{
     EntryId, NoticeReason, Quota, StoredEntry, StoredMessageCall, StoredMessageReply, StoredNotice,
 };
-use rockpool_proto::meta::v1 as meta;
-use rockpool_proto::meta::v1::kept_client::KeptClient;
+use rockpool_proto::internal::meta::v1 as meta;
+use rockpool_proto::internal::meta::v1::kept_client::KeptClient;
 use rockpool_proto::peer::v1::EntryRef;
 use rockpool_proto::{DeviceId, PoolId};
 
@@ -33,13 +33,26 @@ impl Cluster {
         pool: PoolId,
         call: StoredMessageCall,
     ) -> Result<StoredMessageReply, ApiError> {
+        self.stored_message_call_about(pool, call, None).await
+    }
+
+    /// `subject` is the entry that the call's id means.
+    pub(crate) async fn stored_message_call_about(
+        &self,
+        pool: PoolId,
+        call: StoredMessageCall,
+        subject: Option<&StoredEntry>,
+    ) -> Result<StoredMessageReply, ApiError> {
         let pool_id = Bytes::copy_from_slice(&pool.0);
         let refs = |ids: Vec<EntryId>| ids.into_iter().map(entry_ref_to_wire).collect();
         let meta::KeptDone {} = match call {
             StoredMessageCall::Save(id, sealed) => {
                 let sealed = self.reseal_saved_message(pool, id, &sealed).await?;
-                let reply =
-                    call_service!(self, save, meta::SavedCopy { message: Some(message_ref_to_wire(pool, id)), sealed });
+                let reply = call_service!(
+                    self,
+                    save,
+                    meta::SavedCopy { message: Some(message_ref_to_wire(pool, id, subject)), sealed }
+                );
                 let quota = quota_from_wire(reply.quota.unwrap_or_default());
                 return Ok(if reply.full { StoredMessageReply::Full(quota) } else { StoredMessageReply::Saved(quota) });
             }
@@ -64,7 +77,7 @@ impl Cluster {
                 call_service!(self, mark_read, meta::MarkReadRequest { pool_id, entries: refs(read) })
             }
             StoredMessageCall::Mute(muted) => call_service!(self, mute, meta::MuteRequest { pool_id, muted }),
-            StoredMessageCall::Retract(id) => call_service!(self, retract, message_ref_to_wire(pool, id)),
+            StoredMessageCall::Retract(id) => call_service!(self, retract, message_ref_to_wire(pool, id, subject)),
         };
         Ok(StoredMessageReply::Done)
     }
@@ -81,7 +94,7 @@ impl Cluster {
 
     /// Deletes the account's copy of a message.
     pub async fn delete_saved(&self, pool: PoolId, id: EntryId) -> Result<Quota, ApiError> {
-        Ok(quota_from_wire(call_service!(self, delete_saved, message_ref_to_wire(pool, id))))
+        Ok(quota_from_wire(call_service!(self, delete_saved, message_ref_to_wire(pool, id, None))))
     }
 }
 
@@ -95,8 +108,13 @@ fn parse_collect_reply(pool: PoolId, reply: meta::CollectReply) -> StoredMessage
     StoredMessageReply::Collected { deposits: deposits.collect(), muted: reply.muted }
 }
 
-fn message_ref_to_wire(pool: PoolId, id: EntryId) -> meta::KeptMessage {
-    meta::KeptMessage { pool_id: Bytes::copy_from_slice(&pool.0), entry: Some(entry_ref_to_wire(id)) }
+fn message_ref_to_wire(pool: PoolId, id: EntryId, entry: Option<&StoredEntry>) -> meta::KeptMessage {
+    meta::KeptMessage {
+        pool_id: Bytes::copy_from_slice(&pool.0),
+        entry: Some(entry_ref_to_wire(id)),
+        hash: entry.map(|entry| Bytes::copy_from_slice(&entry.hash().0)).unwrap_or_default(),
+        replaces: entry.map(StoredEntry::replaced_to_wire).unwrap_or_default(),
+    }
 }
 
 fn entry_ref_to_wire(id: EntryId) -> EntryRef {

@@ -352,7 +352,10 @@ impl OpenPool {
                     tracing::debug!(%to, "dropped a signal because the queue is full");
                 }
             }
-            Output::Call(id, call) => self.uplink.spawn_call(id, call),
+            Output::Call(id, call) => {
+                let subject = self.machine.peer.subject_of(&call);
+                self.uplink.spawn_call(id, call, subject);
+            }
             Output::Link(command) => {
                 self.paths.track_link_command(&command);
                 self.work.push_back(Work::Link(command));

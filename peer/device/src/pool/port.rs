@@ -1,10 +1,12 @@
 //! The interface from an open pool to the cluster, and its production implementation.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use n0_future::time::{Duration, Instant};
 use rockpool_peer_core::live::Lease;
-use rockpool_peer_core::{Call, CallError, CallId, StoredMessageReply};
+use rockpool_peer_core::{Call, CallError, CallId, StoredEntry, StoredMessageReply};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::LedgerReply;
@@ -25,6 +27,17 @@ pub trait ClusterPort: Send {
 
     /// Makes one attempt at an RPC. A retry has the same `id`.
     fn call(&self, id: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>>;
+
+    /// Like [`call`](Self::call), with the entry that the call's id means, since a rolled-back device reuses ids.
+    #[doc(hidden)]
+    fn call_about(
+        &self,
+        id: CallId,
+        call: Call,
+        _subject: Option<Arc<StoredEntry>>,
+    ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
+        self.call(id, call)
+    }
 
     /// Checks the connection after this device's addresses changed, and reconnects if it is broken.
     fn probe(&self) {}
@@ -85,6 +98,15 @@ impl ClusterPort for GrpcClusterPort {
     }
 
     fn call(&self, id: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
+        self.call_about(id, call, None)
+    }
+
+    fn call_about(
+        &self,
+        id: CallId,
+        call: Call,
+        subject: Option<Arc<StoredEntry>>,
+    ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
         tracing::debug!(?id, ?call, "asking the cluster");
         let (cluster, pool) = (self.cluster.clone(), self.pool);
         Box::pin(async move {
@@ -99,7 +121,8 @@ impl ClusterPort for GrpcClusterPort {
                     cluster.report(&report).await.map(|_| ClusterReply::Reported).map_err(to_call_error)
                 }
                 Call::Kept(call) => {
-                    cluster.stored_message_call(pool, call).await.map(ClusterReply::Kept).map_err(to_call_error)
+                    let reply = cluster.stored_message_call_about(pool, call, subject.as_deref()).await;
+                    reply.map(ClusterReply::Kept).map_err(to_call_error)
                 }
                 Call::Hold(broadcast) => {
                     cluster.hold_broadcast(pool, broadcast).await.map(ClusterReply::Held).map_err(to_call_error)
@@ -174,8 +197,8 @@ impl Uplink {
     }
 
     /// Spawns an RPC in a task that outlives the open pool, because the RPC may be using a single-use refresh token.
-    pub(super) fn spawn_call(&self, id: CallId, call: Call) {
-        let (answer, answered) = (self.port.call(id, call), self.answered.clone());
+    pub(super) fn spawn_call(&self, id: CallId, call: Call, subject: Option<Arc<StoredEntry>>) {
+        let (answer, answered) = (self.port.call_about(id, call, subject), self.answered.clone());
         n0_future::task::spawn(async move { drop(answered.send((id, answer.await))) });
     }
 

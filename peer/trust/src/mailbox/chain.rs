@@ -26,8 +26,18 @@ impl HeldEntry {
         Some(HeldEntry { header, item, stored_ms })
     }
 
-    pub(super) fn hash(&self) -> Bytes {
-        Bytes::copy_from_slice(&header_hash(self.item.entry.as_ref().map_or(&[][..], |entry| &entry.header[..])))
+    pub(super) fn hash(&self) -> [u8; 32] {
+        header_hash(self.item.entry.as_ref().map_or(&[][..], |entry| &entry.header[..]))
+    }
+
+    /// Returns whether a reference with this hash, or without one, means the entry.
+    pub(super) fn matches(&self, hash: Option<[u8; 32]>) -> bool {
+        hash.is_none_or(|hash| hash == self.hash())
+    }
+
+    /// Returns whether the entry is a message or offer to the whole pool.
+    pub(super) fn is_public(&self) -> bool {
+        matches!(self.header.kind(), EntryKind::Text | EntryKind::FileOffer)
     }
 
     pub(super) fn body(&self) -> &[u8] {
@@ -104,25 +114,31 @@ impl<S: MailboxStore> Chain<'_, S> {
         Ok(self.store.put_entry(self.author, entry.header.counter, &encode(&record))?)
     }
 
-    /// Stores an entry if it is next to the held range, and returns whether it was.
-    pub(super) fn insert(&mut self, entry: &mut HeldEntry) -> Outcome<bool, S> {
+    /// Returns whether an entry is next to the held range, and on its branch.
+    pub(super) fn adjoins(&mut self, entry: &HeldEntry) -> Outcome<bool, S> {
+        let counter = entry.header.counter;
+        if self.range.last == 0 || counter == self.range.last + 1 {
+            return Ok(self.range.last == 0 || entry.header.previous_hash == self.range.last_hash);
+        }
+        if counter + 1 != self.range.first {
+            return Ok(false);
+        }
+        let successor = self.get(self.range.first)?;
+        Ok(entry.hash()[..] == *successor.as_ref().map_or(&self.range.last_hash, |it| &it.header.previous_hash))
+    }
+
+    /// Stores an entry that [adjoins](Self::adjoins) the held range.
+    pub(super) fn insert(&mut self, entry: &mut HeldEntry) -> Outcome<(), S> {
         let counter = entry.header.counter;
         if self.range.last == 0 {
             *self.range = MailboxChain { first: counter, bodies_from: counter + 1, ..MailboxChain::default() };
         }
-        let is_next = counter == self.range.last + 1 && entry.header.previous_hash == self.range.last_hash;
-        if self.range.last == 0 || is_next {
-            (self.range.last, self.range.last_hash) = (counter, entry.hash());
-        } else if counter + 1 == self.range.first {
-            let successor = self.get(self.range.first)?;
-            if entry.hash() != *successor.as_ref().map_or(&self.range.last_hash, |it| &it.header.previous_hash) {
-                return Ok(false);
-            }
-            // Entries expire from the start of the range, so none may outlive its successor.
-            entry.stored_ms = successor.map_or(entry.stored_ms, |it| it.stored_ms);
-            self.range.first = counter;
+        if counter > self.range.last {
+            (self.range.last, self.range.last_hash) = (counter, Bytes::copy_from_slice(&entry.hash()));
         } else {
-            return Ok(false);
+            // Entries expire from the start of the range, so none may outlive its successor.
+            entry.stored_ms = self.get(self.range.first)?.map_or(entry.stored_ms, |it| it.stored_ms);
+            self.range.first = counter;
         }
         if entry.has_content() {
             let (epoch, oldest) = (entry.header.group_epoch, self.range.oldest_epoch);
@@ -130,19 +146,12 @@ impl<S: MailboxStore> Chain<'_, S> {
             self.range.bodies_from = self.range.bodies_from.min(counter);
         }
         self.range.bytes += entry.quota_bytes();
-        self.write(entry)?;
-        Ok(true)
+        self.write(entry)
     }
 
-    /// Deletes an entry's encrypted body, if it is held.
-    pub(super) fn drop_content_at(&mut self, counter: u64) -> Outcome<(), S> {
-        self.get(counter)?.map_or(Ok(()), |entry| self.drop_content(entry))
-    }
-
-    /// Deletes the encrypted body of a message or offer to the whole pool, if it is held.
-    pub(super) fn drop_public_content_at(&mut self, counter: u64) -> Outcome<(), S> {
-        let is_public = |entry: &HeldEntry| matches!(entry.header.kind(), EntryKind::Text | EntryKind::FileOffer);
-        self.get(counter)?.filter(is_public).map_or(Ok(()), |entry| self.drop_content(entry))
+    /// Deletes an entry's encrypted body, if it is held and `is_meant`.
+    pub(super) fn drop_content_at(&mut self, counter: u64, is_meant: impl Fn(&HeldEntry) -> bool) -> Outcome<(), S> {
+        self.get(counter)?.filter(is_meant).map_or(Ok(()), |entry| self.drop_content(entry))
     }
 
     fn drop_content(&mut self, mut entry: HeldEntry) -> Outcome<(), S> {

@@ -12,7 +12,7 @@ use rockpool_proto::limits::{
 use rockpool_proto::meta::v1::{
     MailboxChain, MailboxDeviceRecord, MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus,
 };
-use rockpool_proto::peer::v1::{EntryKind, EntryRef, Retract};
+use rockpool_proto::peer::v1::{EntryKind, EntryRef};
 use rockpool_proto::{DeviceId, Epoch, PoolId};
 
 use super::chain::{Chain, HeldEntry};
@@ -35,6 +35,17 @@ const ENTRY_OVERHEAD_BYTES_MAX: usize = 4 * 1024;
 const SALT_BYTES: usize = 16;
 /// The precision of a device's `seen_ms`, so that an idle poll writes nothing.
 const SEEN_PRECISION_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The body of a `Retract` entry, with the hash that follows it if the target is in another chain.
+#[derive(prost::Message)]
+struct Retraction {
+    #[prost(bytes = "vec", tag = "1")]
+    device_id: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    counter: u64,
+    #[prost(bytes = "vec", tag = "15")]
+    hash: Vec<u8>,
+}
 
 /// The result of [`PoolMailbox::exchange`].
 #[derive(Debug)]
@@ -241,9 +252,9 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
                 .ledger
                 .retracted()
                 .iter()
-                .any(|pin| (pin.device, pin.counter) == (caller, counter) && entry.hash()[..] == pin.hash);
+                .any(|pin| (pin.device, pin.counter) == (caller, counter) && entry.hash() == pin.hash);
             let has_no_room = is_backfill && range.bytes >= BACKFILL_BODIES_BYTES;
-            if is_voted_out || has_no_room || self.store.is_retracted(caller, counter)? {
+            if is_voted_out || has_no_room || self.store.is_entry_retracted(caller, counter, entry.hash())? {
                 entry.drop_content();
             }
             // The caller may not know of a removal yet. It sends the entry again, under a newer key.
@@ -251,6 +262,9 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             let is_unsafe = entry.has_content() && !self.ledger.is_message_key_safe_since(epoch);
             if is_unsafe || (is_backfill && range.bytes >= BACKFILL_BYTES) {
                 break;
+            }
+            if !self.chain(caller).adjoins(&entry)? {
+                continue;
             }
             // This comes before the quota, so that a moderator can delete what has filled the mailbox.
             if entry.header.kind() == EntryKind::Retract {
@@ -266,9 +280,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
                 reply.set_status(MailboxStatus::ClusterFull);
                 break;
             }
-            if !self.chain(caller).insert(&mut entry)? {
-                continue;
-            }
+            self.chain(caller).insert(&mut entry)?;
             (room, self.stored_bytes) = (room - entry.quota_bytes(), stored_bytes);
             let is_message = matches!(entry.header.kind(), EntryKind::Text | EntryKind::Whisper | EntryKind::FileOffer);
             if is_message && entry.has_content() {
@@ -317,19 +329,20 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     /// Deletes the body that a `Retract` entry names. An author's separate call for it may be late, or lost in a restore,
     /// and a moderator makes none.
     fn apply_retraction(&mut self, by: DeviceId, body: &[u8]) -> Outcome<(), S> {
-        let Some(target) = body.get(SALT_BYTES..).and_then(|it| Retract::decode(it).ok()) else { return Ok(()) };
+        let Some(target) = body.get(SALT_BYTES..).and_then(|it| Retraction::decode(it).ok()) else { return Ok(()) };
+        let hash = target.hash.as_slice().try_into().ok();
         let author = DeviceId::try_from(&target.device_id[..]).ok().filter(|it| self.ledger.owner_of(*it).is_some());
         let Some(author) = author else { return Ok(()) };
         let is_held = self.range(author).last > 0;
         let own = self.ledger.owner_of(by).map_or(&[][..], |person| &person.devices);
         if own.iter().any(|key| key.device_id() == author) {
             if is_held {
-                self.chain(author).drop_content_at(target.counter)?;
+                self.chain(author).drop_content_at(target.counter, |it| it.matches(hash))?;
             }
         } else if moderation::may_moderate(&self.records, self.ledger, by, author) {
-            self.store.delete_notice(author, target.counter)?;
+            self.store.delete_entry_notice(author, target.counter, hash)?;
             if is_held {
-                self.chain(author).drop_public_content_at(target.counter)?;
+                self.chain(author).drop_content_at(target.counter, |it| it.is_public() && it.matches(hash))?;
             }
         }
         Ok(())
@@ -388,7 +401,18 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
 
 /// Deletes the encrypted body of a retracted entry, if the mailbox holds it.
 pub fn retract<S: MailboxStore>(store: &mut S, author: DeviceId, counter: u64) -> Outcome<(), S> {
-    change_chain(store, author, |mut chain| chain.drop_content_at(counter))
+    retract_entry(store, author, counter, None)
+}
+
+/// Like [`retract`], but spares an entry with another hash.
+#[doc(hidden)]
+pub fn retract_entry<S: MailboxStore>(
+    store: &mut S,
+    author: DeviceId,
+    counter: u64,
+    hash: Option<[u8; 32]>,
+) -> Outcome<(), S> {
+    change_chain(store, author, |mut chain| chain.drop_content_at(counter, |it| it.matches(hash)))
 }
 
 /// Deletes what a device stored after a departure that a restored cluster had forgotten. Readers would trust it.

@@ -32,6 +32,23 @@ pub trait MailboxStore {
         Ok(())
     }
 
+    /// Like [`is_retracted`](Self::is_retracted), for a store that tells entries with one counter apart by their hashes.
+    #[doc(hidden)]
+    fn is_entry_retracted(&mut self, author: DeviceId, counter: u64, _hash: [u8; 32]) -> Result<bool, Self::Error> {
+        self.is_retracted(author, counter)
+    }
+
+    /// Like [`delete_notice`](Self::delete_notice), but spares an entry with another hash.
+    #[doc(hidden)]
+    fn delete_entry_notice(
+        &mut self,
+        author: DeviceId,
+        counter: u64,
+        _hash: Option<[u8; 32]>,
+    ) -> Result<(), Self::Error> {
+        self.delete_notice(author, counter)
+    }
+
     /// Records the new size of an author's entries, for a store that has quotas across pools.
     fn put_usage(&mut self, _author: DeviceId, _bytes: u64) -> Result<(), Self::Error> {
         Ok(())

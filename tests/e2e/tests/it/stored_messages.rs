@@ -255,6 +255,55 @@ fn retraction_deletes_cluster_copies_despite_crash_and_keeps_local_files() -> Re
 }
 
 #[test]
+fn retraction_by_a_rolled_back_device_deletes_the_copies_of_its_own_message_only() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let ann = &fixture.ann;
+    ann.must(&["pool", "settings", POOL, "--mailbox", "on"])?;
+    let at_ann = open_and_join_group(ann)?;
+    let [(bob, mut at_bob), (cat, at_cat)] = [fixture.add_online_member("bob")?, fixture.add_online_member("cat")?];
+    let close = |device: &Device, mut open: OpenPool| device.must(&["close"]).and_then(|_| open.process.wait(DEADLINE));
+    let wait_shown = |device: &Device, text: &str| {
+        wait_until(text, DEADLINE, || {
+            let history = device.must(&["history"]).ok()?;
+            history.as_array()?.iter().find(|it| it["text"] == text).and_then(|it| field(it, "id").ok())
+        })
+    };
+    let saved = |device: &Device| device.must(&["saved"]).map(|list| texts(&list["saved"]).join(", "));
+    close(&cat, at_cat)?;
+    close(ann, at_ann)?;
+    let [store, copy] = [ann.home.join("store.redb"), fixture.folder.path().join("copy")];
+    fs::copy(&store, &copy)?;
+
+    let at_ann = ann.open(POOL)?;
+    let ids =
+        ["first", "second"].map(|text| created_id(ann, &["say", text])).into_iter().collect::<Result<Vec<_>>>()?;
+    wait_for_event(&mut at_bob, "message", &ids[1])?;
+    bob.must(&["save", &ids[0]])?;
+    close(ann, at_ann)?;
+    close(&bob, at_bob)?;
+
+    fs::copy(&copy, &store)?;
+    let _at_ann = ann.open(POOL)?;
+    assert_eq!([created_id(ann, &["say", "typo"])?, created_id(ann, &["say", "regret"])?], ids[..]);
+    ann.must(&["save", &ids[1]])?;
+    ann.must(&["retract", &ids[0]])?;
+    fixture.wait_for_row_count("meta.retractions", 1)?;
+    assert_eq!(saved(&bob)?, "first");
+
+    let _at_bob = bob.open(POOL)?;
+    wait_shown(ann, "second")?;
+    let regret = wait_shown(&bob, "regret")?;
+    ids.iter().try_for_each(|id| bob.must(&["save", id]).or_else(|_| bob.must(&["save", id])).map(drop))?;
+    let refusals = [ann.run(&["save", &ids[1]])?, ann.run(&["save", &ids[1]])?];
+    assert!(refusals[1].stdout.contains("saved another message"), "{refusals:?}");
+    ann.must(&["retract", &regret])?;
+    fixture.wait_for_row_count("meta.saved", 2)?;
+    assert_eq!([saved(ann)?, saved(&bob)?], ["", "first, second"]);
+    let _at_cat = cat.open(POOL)?;
+    wait_shown(&cat, "first").map(drop)
+}
+
+#[test]
 fn cluster_disk_and_traffic_contain_no_plaintext_content() -> Result<()> {
     search_cluster_for_plaintext(false)
 }

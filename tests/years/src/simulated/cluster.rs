@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use rockpool_device::client::ClusterEvent;
 use rockpool_device::pool::{ClusterConnection, ClusterPort, ClusterReply};
 use rockpool_overlay::Tree;
-use rockpool_peer_core::{Call, CallError, CallId, Quota, StoredMessageCall, StoredMessageReply};
+use rockpool_peer_core::{Call, CallError, CallId, Quota, StoredEntry, StoredMessageCall, StoredMessageReply};
 use rockpool_proto::DeviceId;
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster::Kind};
-use rockpool_trust::mailbox::{PoolMailbox, retract};
+use rockpool_trust::mailbox::{PoolMailbox, retract_entry};
 use rockpool_trust::{Action, Author, Commit, InviteId, InviteKey, Ledger, LedgerReply, Sequencer};
 use tokio::sync::mpsc;
 
@@ -286,7 +286,7 @@ impl Cluster {
         }
     }
 
-    fn answer(&mut self, device: Device, call: Call) -> Result<ClusterReply, CallError> {
+    fn answer(&mut self, device: Device, call: Call, subject: Option<&StoredEntry>) -> Result<ClusterReply, CallError> {
         match call {
             _ if !self.roster.contains_key(&device) => Err(CallError::Unavailable),
             Call::Ledger(request) => {
@@ -308,7 +308,7 @@ impl Cluster {
             }
             Call::Members => Ok(ClusterReply::Members(self.members())),
             Call::Report(_) => Ok(ClusterReply::Reported),
-            Call::Kept(call) => Ok(ClusterReply::Kept(self.store(self.id_of(device), call))),
+            Call::Kept(call) => Ok(ClusterReply::Kept(self.store(self.id_of(device), call, subject))),
             Call::Hold(_) | Call::Release(_) | Call::Remove { .. } => {
                 Err(CallError::Refused("this cluster has no such service".into()))
             }
@@ -316,7 +316,12 @@ impl Cluster {
     }
 
     /// Serves the mailbox. Saved messages and notices are acknowledged and dropped; the pool simulation checks those.
-    fn store(&mut self, caller: DeviceId, call: StoredMessageCall) -> StoredMessageReply {
+    fn store(
+        &mut self,
+        caller: DeviceId,
+        call: StoredMessageCall,
+        subject: Option<&StoredEntry>,
+    ) -> StoredMessageReply {
         match call {
             StoredMessageCall::Mailbox(request) => {
                 let keep_ms = self.retention.map(|rule| rule.keep_seconds * 1_000);
@@ -326,8 +331,9 @@ impl Cluster {
                 StoredMessageReply::Mailbox(Box::new(exchange.reply))
             }
             StoredMessageCall::Retract(id) => {
-                self.mailbox.retracted.insert((id.device, id.counter));
-                retract(&mut self.mailbox, id.device, id.counter).expect("the mailbox reads its own rows");
+                let hash = subject.map(|entry| entry.hash().0);
+                self.mailbox.retracted.insert((id.device, id.counter, hash));
+                retract_entry(&mut self.mailbox, id.device, id.counter, hash).expect("the mailbox reads its own rows");
                 StoredMessageReply::Done
             }
             StoredMessageCall::Save(..) => StoredMessageReply::Saved(Quota::default()),
@@ -367,8 +373,17 @@ impl ClusterPort for Port {
         true
     }
 
-    fn call(&self, _: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
-        let reply = self.cluster.lock().answer(self.device, call);
+    fn call(&self, id: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
+        self.call_about(id, call, None)
+    }
+
+    fn call_about(
+        &self,
+        _: CallId,
+        call: Call,
+        subject: Option<Arc<StoredEntry>>,
+    ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
+        let reply = self.cluster.lock().answer(self.device, call, subject.as_deref());
         Box::pin(async move {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             reply

@@ -10,7 +10,7 @@ use rockpool_trust::mailbox::MailboxStore;
 pub(super) struct MailboxRows {
     devices: BTreeMap<DeviceId, Vec<u8>>,
     entries: BTreeMap<(DeviceId, u64), Vec<u8>>,
-    pub(super) retracted: BTreeSet<(DeviceId, u64)>,
+    pub(super) retracted: BTreeSet<(DeviceId, u64, Option<[u8; 32]>)>,
 }
 
 impl MailboxStore for MailboxRows {
@@ -41,6 +41,10 @@ impl MailboxStore for MailboxRows {
     }
 
     fn is_retracted(&mut self, author: DeviceId, counter: u64) -> Result<bool, Infallible> {
-        Ok(self.retracted.contains(&(author, counter)))
+        Ok(self.retracted.contains(&(author, counter, None)))
+    }
+
+    fn is_entry_retracted(&mut self, author: DeviceId, counter: u64, hash: [u8; 32]) -> Result<bool, Infallible> {
+        Ok(self.is_retracted(author, counter)? || self.retracted.contains(&(author, counter, Some(hash))))
     }
 }

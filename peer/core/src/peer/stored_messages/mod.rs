@@ -166,6 +166,14 @@ impl StoredMessages {
         states.filter_map(|(id, state)| self.inbox.notice(conversation, reason, id, state)).collect()
     }
 
+    pub(super) fn subject_of(&self, conversation: Conversation<'_>, call: &Call) -> Option<Arc<StoredEntry>> {
+        match call {
+            Call::Kept(StoredMessageCall::Save(id, _)) => self.inbox.unretracted_entry(conversation, *id),
+            Call::Kept(StoredMessageCall::Retract(id)) => conversation.log.entry(*id),
+            _ => None,
+        }
+    }
+
     pub(super) fn pending_announcements(&self, conversation: Conversation<'_>) -> Vec<Notice> {
         self.inbox.pending_announcements(conversation, &self.records)
     }
@@ -189,7 +197,14 @@ impl StoredMessages {
         if let Some(target) = log.retracted_by(membership.directory(), entry)
             && !self.records.has_request(PendingRequest::Retract(target))
         {
-            self.lost_retractions.add(target, entry.id.device == log.local_device_id());
+            let me = log.local_device_id();
+            // Another device has retracted the original of an entry of ours, and cannot name the replacement's copies.
+            if target.device == me && entry.body != Body::Retract(target) && membership.is_own_account(entry.id.device)
+            {
+                self.records.add_request(PendingRequest::Retract(target), 0, Vec::new());
+            } else {
+                self.lost_retractions.add(target, entry.id.device == me);
+            }
         }
     }
 
@@ -307,13 +322,6 @@ impl StoredMessages {
             && ctx.conversation.membership.is_own_account(target.device)
         {
             self.records.add_request(PendingRequest::Retract(target), entry.id.counter, Vec::new());
-            // The cluster stores an announcement that was written again under the id that the ledger pins.
-            let Conversation { membership, log } = ctx.conversation;
-            for pin in membership.authority().announcements().map(|it| it.entry) {
-                if EntryId::from(pin) != target && log.current_id(pin) == target {
-                    self.records.add_request(PendingRequest::Retract(pin.into()), entry.id.counter, Vec::new());
-                }
-            }
         }
         let absent = ctx.absent_among(mentions_of(entry));
         if !absent.is_empty() && self.records.request_count() < DEPOSITS_PER_ACCOUNT_MAX {
@@ -438,9 +446,14 @@ impl StoredMessages {
     }
 
     fn next_background_call(&mut self, ctx: &StoredMessageContext<'_>) -> Option<(BackgroundCall, StoredMessageCall)> {
+        let Conversation { membership, log } = ctx.conversation;
         while let Some((request, tagged)) = self.records.next_request(ctx.durable_counter()) {
             let call = match request {
-                PendingRequest::Retract(id) => Some(StoredMessageCall::Retract(id)),
+                // The id may have passed to another entry meanwhile.
+                PendingRequest::Retract(id) => {
+                    let is_meant = log.kind(id).is_none() || log.is_retracted_by_author(membership.directory(), id);
+                    is_meant.then_some(StoredMessageCall::Retract(id))
+                }
                 PendingRequest::Notify(id) => {
                     // Notify only the mentioned members who are still absent. Those who have come online meanwhile get
                     // the message directly.
@@ -464,7 +477,6 @@ impl StoredMessages {
         if !read.is_empty() {
             return Some((BackgroundCall::MarkRead(read.clone()), StoredMessageCall::MarkRead(read)));
         }
-        let Conversation { membership, log } = ctx.conversation;
         while let Some(id) = self.lost_retractions.due() {
             // Other members repeat their own.
             let is_our_task =

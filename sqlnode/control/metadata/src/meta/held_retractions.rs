@@ -2,19 +2,23 @@
 //! and deposited copies are hidden at once, but deleted only when the wait is over.
 
 use rockpool_proto::{DeviceId, PoolId};
+use rockpool_types::Value;
 
-use super::stored_messages::{self, MessageId};
+use super::retractions::{self, EntryHash, Retraction};
+use super::stored_messages::MessageId;
 use super::{mailbox, recovery_wait};
-use crate::database::{Backend, DbError, Tx, count, time, uuid};
+use crate::database::{Backend, DbError, Row, Tx, count, time, uuid};
 
 pub(super) const TABLES: &[&str] = &[
     "CREATE TABLE IF NOT EXISTS meta.held_retractions (
         pool_id uuid NOT NULL,
         device_id uuid NOT NULL,
         counter bigint NOT NULL,
+        hash bytea NOT NULL,
+        is_replaced boolean NOT NULL,
         retracted_by uuid NOT NULL,
         retracted_at timestamptz NOT NULL,
-        PRIMARY KEY (pool_id, device_id, counter, retracted_by)
+        PRIMARY KEY (pool_id, device_id, counter, hash, retracted_by)
     )",
     "CREATE INDEX IF NOT EXISTS held_retractions_by_device ON meta.held_retractions (retracted_by)",
 ];
@@ -23,32 +27,46 @@ pub(super) const TABLES: &[&str] = &[
 const BATCH: usize = 100;
 
 /// Applies a device's retraction, or holds it.
-pub(crate) fn retract(tx: &mut Tx<'_>, id: MessageId, by: DeviceId) -> Result<(), DbError> {
+pub(crate) fn retract(tx: &mut Tx<'_>, retraction: Retraction, by: DeviceId) -> Result<(), DbError> {
+    let Retraction { id, hash, is_replaced } = retraction;
     if !recovery_wait::is_on(tx, id.pool)? {
-        return stored_messages::retract(tx, id);
+        return retractions::apply(tx, retraction);
     }
-    let sql = "INSERT INTO meta.held_retractions (pool_id, device_id, counter, retracted_by, retracted_at) \
-               VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING";
-    let row = id.to_params_with([uuid(&by.0), time(tx.now_us())]);
-    tx.execute(sql, &row)?;
-    mailbox::retract(tx, id.pool, id.device, id.counter)
+    let sql = "INSERT INTO meta.held_retractions (pool_id, device_id, counter, hash, is_replaced, retracted_by, retracted_at) \
+               VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING";
+    let hash = Value::bytes(hash.as_ref().map_or(&[][..], |hash| hash));
+    tx.execute(sql, &id.to_params_with([hash, Value::Bool(is_replaced), uuid(&by.0), time(tx.now_us())]))?;
+    mailbox::retract(tx, retraction)
 }
 
-pub(super) fn is_held(tx: &mut Tx<'_>, id: MessageId) -> Result<bool, DbError> {
-    let sql =
-        "SELECT counter FROM meta.held_retractions WHERE pool_id = $1 AND device_id = $2 AND counter = $3 LIMIT 1";
-    Ok(tx.query_opt(sql, &id.to_params_with([]))?.is_some())
+fn from_row(row: &Row) -> Result<Retraction, DbError> {
+    Ok(Retraction { id: MessageId::from_row(row)?, hash: row.bytes(3)?.try_into().ok(), is_replaced: row.bool(4)? })
+}
+
+pub(super) fn is_held(tx: &mut Tx<'_>, id: MessageId, hash: Option<EntryHash>) -> Result<bool, DbError> {
+    let sql = "SELECT pool_id, device_id, counter, hash, is_replaced FROM meta.held_retractions \
+               WHERE pool_id = $1 AND device_id = $2 AND counter = $3";
+    let held = tx.query(sql, &id.to_params_with([]))?.iter().map(from_row).collect::<Result<Vec<_>, _>>()?;
+    Ok(held.iter().any(|retraction| retraction.covers(hash)))
 }
 
 /// Leaves out the copies whose retraction is held.
-pub(super) fn hide<T>(tx: &mut Tx<'_>, copies: Vec<T>, id: impl Fn(&T) -> MessageId) -> Result<Vec<T>, DbError> {
+pub(super) fn hide<T>(
+    tx: &mut Tx<'_>,
+    copies: Vec<T>,
+    identify: impl Fn(&mut Tx<'_>, &T) -> Result<(MessageId, Option<EntryHash>), DbError>,
+) -> Result<Vec<T>, DbError> {
     if copies.is_empty() || next_pool(tx, PoolId([0; 16]))?.is_none() {
         return Ok(copies);
     }
-    copies
-        .into_iter()
-        .filter_map(|it| is_held(tx, id(&it)).map(|is_held| (!is_held).then_some(it)).transpose())
-        .collect()
+    let mut shown = Vec::new();
+    for copy in copies {
+        let (id, hash) = identify(tx, &copy)?;
+        if !is_held(tx, id, hash)? {
+            shown.push(copy);
+        }
+    }
+    Ok(shown)
 }
 
 /// Drops what a device asked for after its departure from one pool or from all.
@@ -69,18 +87,20 @@ pub(super) fn apply_batch(tx: &mut Tx<'_>, pool: PoolId) -> Result<bool, DbError
     if recovery_wait::is_on(tx, pool)? {
         return Ok(false);
     }
-    let sql = "SELECT pool_id, device_id, counter FROM meta.held_retractions WHERE pool_id = $1 LIMIT $2";
+    let sql =
+        "SELECT pool_id, device_id, counter, hash, is_replaced FROM meta.held_retractions WHERE pool_id = $1 LIMIT $2";
     let rows = tx.query(sql, &[uuid(&pool.0), count(BATCH as u64)])?;
     let pool_exists = tx.query_opt("SELECT pool_id FROM meta.pools WHERE pool_id = $1", &[uuid(&pool.0)])?.is_some();
     for row in &rows {
-        let id = MessageId::from_row(row)?;
+        let retraction = from_row(row)?;
         // Saved copies outlive their pool, and tombstones do not.
         match pool_exists {
-            true => stored_messages::retract(tx, id)?,
-            false => stored_messages::delete_copies(tx, id)?,
+            true => retractions::apply(tx, retraction)?,
+            false => retractions::delete_copies(tx, retraction)?,
         }
-        let sql = "DELETE FROM meta.held_retractions WHERE pool_id = $1 AND device_id = $2 AND counter = $3";
-        tx.execute(sql, &id.to_params_with([]))?;
+        let sql =
+            "DELETE FROM meta.held_retractions WHERE pool_id = $1 AND device_id = $2 AND counter = $3 AND hash = $4";
+        tx.execute(sql, &retraction.id.to_params_with([row.value(3)?.clone()]))?;
     }
     Ok(rows.len() == BATCH)
 }

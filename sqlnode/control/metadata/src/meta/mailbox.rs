@@ -5,10 +5,12 @@ use rockpool_proto::limits::MAILBOX_LIFE_MS;
 use rockpool_proto::peer::v1::{EntryHeader, EntryKind};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_trust::Ledger;
+use rockpool_trust::header_hash;
 use rockpool_trust::mailbox::{MailboxError, MailboxStore, PoolMailbox};
 use rockpool_types::Value;
 
 use super::ledgers::LedgerCache;
+use super::retractions::{self, EntryHash, Retraction};
 use super::stored_messages::{self, MessageId};
 use crate::database::{Backend, DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
@@ -85,17 +87,22 @@ impl MailboxStore for MailboxRows<'_, '_> {
     }
 
     fn is_retracted(&mut self, author: DeviceId, counter: u64) -> Result<bool, DbError> {
-        stored_messages::is_retracted(self.tx, MessageId { pool: self.pool, device: author, counter })
+        retractions::is_retracted(self.tx, MessageId { pool: self.pool, device: author, counter }, None)
     }
 
-    fn delete_notice(&mut self, author: DeviceId, counter: u64) -> Result<(), DbError> {
+    fn is_entry_retracted(&mut self, author: DeviceId, counter: u64, hash: EntryHash) -> Result<bool, DbError> {
+        retractions::is_retracted(self.tx, MessageId { pool: self.pool, device: author, counter }, Some(hash))
+    }
+
+    fn delete_entry_notice(&mut self, author: DeviceId, counter: u64, hash: Option<EntryHash>) -> Result<(), DbError> {
         // An announcement is pinned by the ledger, so only a vote deletes it.
         let sql = "SELECT entry FROM meta.deposits \
                    WHERE pool_id = $1 AND device_id = $2 AND counter = $3 AND left_by IS NOT NULL";
         let params = self.params(author, [count(counter)]);
         let Some(row) = self.tx.query_opt(sql, &params)? else { return Ok(()) };
-        let header = EntryHeader::decode(stored_messages::decode_deposit(row.bytes(0)?)?.header);
-        if header.is_ok_and(|header| matches!(header.kind(), EntryKind::Text | EntryKind::FileOffer)) {
+        let header = stored_messages::decode_deposit(row.bytes(0)?)?.header;
+        let is_public = |header: EntryHeader| matches!(header.kind(), EntryKind::Text | EntryKind::FileOffer);
+        if hash.is_none_or(|hash| hash == header_hash(&header)) && EntryHeader::decode(header).is_ok_and(is_public) {
             self.tx
                 .execute("DELETE FROM meta.deposits WHERE pool_id = $1 AND device_id = $2 AND counter = $3", &params)?;
         }
@@ -172,8 +179,9 @@ pub(crate) fn prune(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<()
 }
 
 /// Deletes the encrypted body of a retracted entry.
-pub(crate) fn retract(tx: &mut Tx<'_>, pool: PoolId, author: DeviceId, counter: u64) -> Result<(), DbError> {
-    rockpool_trust::mailbox::retract(&mut MailboxRows { tx, pool }, author, counter).map_err(to_db_error)
+pub(super) fn retract(tx: &mut Tx<'_>, Retraction { id, hash, .. }: Retraction) -> Result<(), DbError> {
+    let mut rows = MailboxRows { tx, pool: id.pool };
+    rockpool_trust::mailbox::retract_entry(&mut rows, id.device, id.counter, hash).map_err(to_db_error)
 }
 
 /// Deletes what a device stored after its departure from one pool or from all, which a restore had undone.

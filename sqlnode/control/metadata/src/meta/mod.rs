@@ -14,6 +14,7 @@
 //!   restrictions                  the operator's suspensions and quotas
 //!   unlinked_devices, secret_generations, passkeys    what a device's revocation ends or rotates
 //!   stored_messages               saved messages, notices and announcements
+//!   retractions, held_retractions deletes a retracted message's copies, at once or when a restored pool's wait ends
 //!   mailbox, push_subscriptions   encrypted entries for absent devices, and the browsers to wake for them
 //!   mailbox_usage                 the mailboxes' sizes, for the quotas that span pools
 //!   orphans                       deletes rows that a node of an earlier release left behind
@@ -62,6 +63,7 @@ pub mod reports;
 pub mod restore;
 pub(crate) mod restrictions;
 pub(crate) mod resumed_sessions;
+pub(crate) mod retractions;
 pub(crate) mod returned_accounts;
 pub(crate) mod returned_commits;
 pub mod rights;

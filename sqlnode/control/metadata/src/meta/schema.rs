@@ -431,6 +431,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::pool_changes::TABLES,
     super::pool_names::TABLES,
     super::restore::TABLES,
+    super::retractions::TABLES,
     super::held_retractions::TABLES,
     super::pinned_authorities::TABLES,
     super::audit::AUDIT_TABLES,

@@ -5,7 +5,6 @@
 //!   saved        an account's own copies; they outlive the membership and the pool
 //!   deposits     entries that their authors uploaded for others; they expire unless the ledger announces them
 //!     readers    the accounts that were notified of a deposit, and whether they have read it
-//!   retractions  tombstones of retracted messages, so that a late copy is refused
 //! ```
 
 use prost::Message as _;
@@ -18,6 +17,7 @@ use rockpool_trust::{EntryPin, LedgerChange};
 use rockpool_types::Value;
 
 use super::held_retractions;
+use super::retractions::{self, EntryHash, Retraction};
 use crate::database::{DbError, Refusal, RefusalKind, Row, Tx, count, time, uuid};
 
 /// Identifies one entry of a pool's message log.
@@ -47,6 +47,7 @@ macro_rules! of_message {
         concat!($sql, " pool_id = $1 AND device_id = $2 AND counter = $3")
     };
 }
+pub(super) use of_message;
 
 // ---- Saved messages --------------------------------------------------------------------------------------------------
 
@@ -58,7 +59,23 @@ pub fn saved_size(tx: &mut Tx<'_>, account: AccountId) -> Result<(u64, u64), DbE
 
 /// Saves a message, replacing any earlier copy. Returns false if that would exceed the account's quota.
 pub fn save(tx: &mut Tx<'_>, account: AccountId, id: MessageId, sealed: &[u8]) -> Result<bool, DbError> {
-    must_not_be_retracted(tx, id)?;
+    save_entry(tx, account, id, None, sealed)
+}
+
+/// Like [`save`], but refuses to replace the copy of an entry with another hash.
+pub(crate) fn save_entry(
+    tx: &mut Tx<'_>,
+    account: AccountId,
+    id: MessageId,
+    hash: Option<EntryHash>,
+    sealed: &[u8],
+) -> Result<bool, DbError> {
+    retractions::must_not_be_retracted(tx, id, hash)?;
+    if hash.zip(retractions::saved_hash(tx, account, id)?).is_some_and(|(new, earlier)| new != earlier) {
+        let text = "You have saved another message that had this id before its author restored a backup. Delete that \
+                    copy first.";
+        return Err(Refusal::new(RefusalKind::AlreadyExists, text).into());
+    }
     let (mut messages, mut bytes) = saved_size(tx, account)?;
     let earlier = of_message!("SELECT bytes FROM meta.saved WHERE account_id = $4 AND");
     if let Some(earlier) = tx.query_opt(earlier, &id.to_params_with([uuid(&account.0)]))? {
@@ -74,6 +91,11 @@ pub fn save(tx: &mut Tx<'_>, account: AccountId, id: MessageId, sealed: &[u8]) -
         "INSERT INTO meta.saved (pool_id, device_id, counter, account_id, bytes, sealed) VALUES ($1, $2, $3, $4, $5, $6)",
         &id.to_params_with([uuid(&account.0), count(sealed.len() as u64), Value::bytes(sealed)]),
     )?;
+    if let Some(hash) = hash {
+        let sql =
+            "INSERT INTO meta.saved_hashes (pool_id, device_id, counter, account_id, hash) VALUES ($1, $2, $3, $4, $5)";
+        tx.execute(sql, &id.to_params_with([uuid(&account.0), Value::bytes(hash)]))?;
+    }
     Ok(true)
 }
 
@@ -83,7 +105,8 @@ pub fn saved(tx: &mut Tx<'_>, account: AccountId) -> Result<Vec<(MessageId, Vec<
                ORDER BY account_id, pool_id, device_id, counter";
     let rows = tx.query(sql, &[uuid(&account.0)])?;
     let copies = rows.iter().map(|row| Ok((MessageId::from_row(row)?, row.bytes(3)?.to_vec())));
-    held_retractions::hide(tx, copies.collect::<Result<_, DbError>>()?, |(id, _)| *id)
+    let copies = copies.collect::<Result<_, DbError>>()?;
+    held_retractions::hide(tx, copies, |tx, (id, _)| Ok((*id, retractions::saved_hash(tx, account, *id)?)))
 }
 
 /// Deletes an account's saved copy of a message, if there is one.
@@ -104,8 +127,14 @@ pub fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError
 /// Stores an encoded entry for other members. Over the quota, the author's own oldest deposits are evicted, so no one
 /// can evict another's.
 pub fn deposit(tx: &mut Tx<'_>, author: AccountId, id: MessageId, entry: &[u8]) -> Result<(), DbError> {
-    must_not_be_retracted(tx, id)?;
+    let hash_of = |entry: &[u8]| retractions::deposit_hash(entry).ok();
+    retractions::must_not_be_retracted(tx, id, hash_of(entry))?;
     if let Some(known) = deposited(tx, id)? {
+        if hash_of(&known) != hash_of(entry) {
+            let text = "Another message of this device had this id before a backup was restored. Try again once another \
+                        device of the pool has been online with this one.";
+            return Err(Refusal::new(RefusalKind::AlreadyExists, text).into());
+        }
         // A log entry may be deposited as its header alone and in full, in either order. Keep the longer form.
         if known.len() < entry.len() {
             let sql = of_message!("UPDATE meta.deposits SET entry = $4 WHERE");
@@ -171,7 +200,10 @@ pub fn notices(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<Vec<
 }
 
 fn visible_ids(tx: &mut Tx<'_>, rows: &[Row]) -> Result<Vec<MessageId>, DbError> {
-    held_retractions::hide(tx, rows.iter().map(MessageId::from_row).collect::<Result<_, _>>()?, |id| *id)
+    let ids = rows.iter().map(MessageId::from_row).collect::<Result<_, _>>()?;
+    held_retractions::hide(tx, ids, |tx, id| {
+        Ok((*id, deposited(tx, *id)?.map(|stored| retractions::deposit_hash(&stored)).transpose()?))
+    })
 }
 
 /// Lists the announcements that are stored for a pool.
@@ -214,39 +246,15 @@ pub fn follow_ledger(tx: &mut Tx<'_>, pool: PoolId, epoch: Epoch, change: Ledger
     let id = |entry: EntryPin| MessageId { pool, device: entry.device, counter: entry.counter };
     match change {
         LedgerChange::Announced(entry) => pin_announcement(tx, id(entry), epoch),
-        LedgerChange::Retracted(entry) => retract(tx, id(entry)),
+        LedgerChange::Retracted(entry) => {
+            retractions::apply(tx, Retraction { id: id(entry), hash: Some(entry.hash), is_replaced: false })
+        }
         _ => Ok(()),
     }
 }
 
-// ---- Retractions ----------------------------------------------------------------------------------------------------
-
 /// Deletes all stored copies of a message, saved, deposited or in the mailbox, with its notices and read marks, and records a
 /// tombstone.
 pub fn retract(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
-    delete_copies(tx, id)?;
-    let row = id.to_params_with([time(tx.now_us())]);
-    let sql = "INSERT INTO meta.retractions (pool_id, device_id, counter, retracted_at) VALUES ($1, $2, $3, $4) \
-               ON CONFLICT DO NOTHING";
-    tx.execute(sql, &row).map(drop)
-}
-
-pub(super) fn delete_copies(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
-    tx.execute(of_message!("DELETE FROM meta.saved WHERE"), &id.to_params_with([]))?;
-    tx.execute(of_message!("DELETE FROM meta.deposits WHERE"), &id.to_params_with([]))?;
-    super::mailbox::retract(tx, id.pool, id.device, id.counter)
-}
-
-pub(super) fn is_retracted(tx: &mut Tx<'_>, id: MessageId) -> Result<bool, DbError> {
-    let tombstone = tx.query_opt(of_message!("SELECT counter FROM meta.retractions WHERE"), &id.to_params_with([]))?;
-    Ok(tombstone.is_some() || held_retractions::is_held(tx, id)?)
-}
-
-fn must_not_be_retracted(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
-    match is_retracted(tx, id)? {
-        true => {
-            Err(Refusal::new(RefusalKind::NotFound, "This message was taken back, so no copy of it is kept.").into())
-        }
-        false => Ok(()),
-    }
+    retractions::apply(tx, Retraction { id, hash: None, is_replaced: false })
 }

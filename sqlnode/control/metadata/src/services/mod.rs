@@ -16,6 +16,7 @@ mod accounts;
 mod auth;
 mod broadcasts;
 mod checkup;
+mod compat;
 mod devices;
 mod info;
 mod invite_previews;
@@ -38,6 +39,7 @@ mod stored_messages;
 
 use std::sync::Arc;
 
+use rockpool_proto::internal::meta::v1::kept_server::KeptServer;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::accounts_server::AccountsServer;
 use rockpool_proto::meta::v1::auth_server::AuthServer;
@@ -46,7 +48,6 @@ use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
 use rockpool_proto::meta::v1::invite_previews_server::InvitePreviewsServer;
-use rockpool_proto::meta::v1::kept_server::KeptServer;
 use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::meta::v1::links_server::LinksServer;
 use rockpool_proto::meta::v1::mailbox_server::MailboxServer;

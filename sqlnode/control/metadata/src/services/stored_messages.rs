@@ -1,10 +1,11 @@
 //! The `Kept` service: stores, fetches and deletes saved messages, notices and announcements, with permission checks.
 
 use prost::Message as _;
+use rockpool_proto::internal::meta::v1::{self as wire, kept_server::Kept};
 use rockpool_proto::limits::{
-    ANNOUNCEMENTS_PINNED_MAX, KEPT_MESSAGE_BYTES_MAX, MESSAGE_TAGS_MAX, NOTICES_MAX, SAVED_MESSAGES_MAX,
+    ANNOUNCEMENTS_PINNED_MAX, ENTRIES_REPLACED_MAX, KEPT_MESSAGE_BYTES_MAX, MESSAGE_TAGS_MAX, NOTICES_MAX,
+    SAVED_MESSAGES_MAX,
 };
-use rockpool_proto::meta::v1::{self as wire, kept_server::Kept};
 use rockpool_proto::peer::v1::{EntryHeader, EntryRef};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use tonic::{Request, Response, Status};
@@ -12,6 +13,7 @@ use tonic::{Request, Response, Status};
 use super::Services;
 use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::restrictions::{self, Subject};
+use crate::meta::retractions::{self, EntryHash, Retraction};
 use crate::meta::stored_messages::{self, MessageId};
 use crate::meta::{accounts, convert, held_retractions, pools, restore, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
@@ -23,10 +25,11 @@ impl Kept for Services {
     async fn save(&self, request: Request<wire::SavedCopy>) -> ReplyResult<wire::SaveReply> {
         let account = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?.account;
         let wire::SavedCopy { message, sealed } = request.into_inner();
-        let id = parse_message_id(message.unwrap_or_default())?;
+        let message = message.unwrap_or_default();
+        let (id, hash) = (parse_message_id(&message)?, parse_hash(&message.hash)?);
         check_count_limit("bytes", sealed.len(), KEPT_MESSAGE_BYTES_MAX)?;
         self.run_as_member(id.pool, account, |tx| {
-            let full = !stored_messages::save(tx, account, id, &sealed)?;
+            let full = !stored_messages::save_entry(tx, account, id, hash, &sealed)?;
             Ok(wire::SaveReply { full, quota: Some(read_saved_quota(tx, account)?) })
         })
         .await
@@ -40,7 +43,11 @@ impl Kept for Services {
         });
         let (copies, quota) = found.await?;
         let copies = copies.into_iter().map(|(id, sealed)| wire::SavedCopy {
-            message: Some(wire::KeptMessage { pool_id: convert::id(&id.pool.0), entry: Some(entry_ref(id)) }),
+            message: Some(wire::KeptMessage {
+                pool_id: convert::id(&id.pool.0),
+                entry: Some(entry_ref(id)),
+                ..Default::default()
+            }),
             sealed: sealed.into(),
         });
         Ok(Response::new(wire::ListSavedReply { copies: copies.collect(), quota: Some(quota) }))
@@ -48,7 +55,7 @@ impl Kept for Services {
 
     async fn delete_saved(&self, request: Request<wire::KeptMessage>) -> ReplyResult<wire::SavedQuota> {
         let account = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?.account;
-        let id = parse_message_id(request.into_inner())?;
+        let id = parse_message_id(request.get_ref())?;
         let left = self.database().transaction(|tx| {
             stored_messages::delete_saved(tx, account, id)?;
             read_saved_quota(tx, account)
@@ -127,15 +134,18 @@ impl Kept for Services {
 
     async fn retract(&self, request: Request<wire::KeptMessage>) -> ReplyResult<wire::KeptDone> {
         let caller = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?;
-        let (account, id) = (caller.account, parse_message_id(request.into_inner())?);
+        let (account, id) = (caller.account, parse_message_id(request.get_ref())?);
+        let entries = parse_retractions(id, request.get_ref())?;
         self.run_as_member(id.pool, account, |tx| {
             let is_own = accounts::device(tx, id.device)?.is_some_and(|device| device.account == account);
             // An author who has left cannot repeat a lost retraction, so each member does it for their own copy.
             if !is_own && restore::latest(tx)?.is_some() {
-                return stored_messages::delete_saved(tx, account, id).map(|()| wire::KeptDone {});
+                entries.iter().try_for_each(|it| retractions::delete_saved_copy(tx, account, *it))?;
+                return Ok(wire::KeptDone {});
             }
             accounts::own_device(tx, account, id.device)?;
-            held_retractions::retract(tx, id, caller.device).map(|()| wire::KeptDone {})
+            entries.iter().try_for_each(|it| held_retractions::retract(tx, *it, caller.device))?;
+            Ok(wire::KeptDone {})
         })
         .await
     }
@@ -188,8 +198,23 @@ fn message_id_in_pool(pool: PoolId, entry: &EntryRef) -> Result<MessageId, DbErr
     Ok(MessageId { pool, device: DeviceId(validate::bytes("device's id", &entry.device_id)?), counter: entry.counter })
 }
 
-fn parse_message_id(message: wire::KeptMessage) -> Result<MessageId, DbError> {
-    message_id_in_pool(parse_pool_id(&message.pool_id)?, &message.entry.unwrap_or_default())
+fn parse_message_id(message: &wire::KeptMessage) -> Result<MessageId, DbError> {
+    message_id_in_pool(parse_pool_id(&message.pool_id)?, &message.entry.clone().unwrap_or_default())
+}
+
+fn parse_hash(hash: &[u8]) -> Result<Option<EntryHash>, DbError> {
+    Ok((!hash.is_empty()).then(|| validate::bytes("entry's hash", hash)).transpose()?)
+}
+
+/// Returns the retractions of an entry and of those that it replaces.
+fn parse_retractions(id: MessageId, message: &wire::KeptMessage) -> Result<Vec<Retraction>, DbError> {
+    check_count_limit("replaced entries", message.replaces.len(), ENTRIES_REPLACED_MAX)?;
+    let mut all = vec![Retraction { id, hash: parse_hash(&message.hash)?, is_replaced: false }];
+    for replaced in &message.replaces {
+        let id = message_id_in_pool(id.pool, &EntryRef { counter: replaced.counter, ..entry_ref(id) })?;
+        all.push(Retraction { id, hash: Some(validate::bytes("entry's hash", &replaced.hash)?), is_replaced: true });
+    }
+    Ok(all)
 }
 
 fn parse_message_id_list(pool_id: &[u8], entries: &[EntryRef]) -> Result<(PoolId, Vec<MessageId>), DbError> {
