@@ -44,7 +44,7 @@ pub use datum::{
     NUMERIC_INTEGER_DIGITS_MAX, NUMERIC_SCALE_MAX, Numeric, Record, SECOND_MICROS, Type, TypeCategory,
     UNIX_OFFSET_MICROS, Value, calendar, can_cast, cast, common_type, date_style_setting, decode_binary,
     decode_from_client, decode_text, encode_binary, encode_for_client, encode_text, find_cast, interval,
-    is_immutable_cast, name_parts, quote_identifier, time_zone_of_offset, time_zone_setting,
+    is_immutable_cast, name_parts, quote_identifier, split_name_list, time_zone_of_offset, time_zone_setting,
 };
 pub use datum::{BaseType, CompositeFields, DerivedType, EnumLabels, TypeKind, check_record_cast};
 pub use error::{ErrorClass, ErrorFields, Result, SqlError, SqlState};

@@ -610,7 +610,7 @@ impl TransactionBlock {
         self.settings = settings;
         self.info.settings = self.settings.exported();
         self.publish_modes();
-        self.info.search_path = self.settings.search_path(&self.info.user);
+        self.info.search_path = self.settings.listed_schemas();
         if self.phase == TransactionStatus::Idle {
             self.apply_default_modes();
         }

@@ -10,7 +10,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rockpool_sql::{SetValue, SqlError, SqlState};
-use rockpool_types::{Encoding, IntervalStyle, TextSearchConfiguration, date_style_setting, time_zone_setting};
+use rockpool_types::{
+    Encoding, IntervalStyle, TextSearchConfiguration, date_style_setting, quote_identifier, split_name_list,
+    time_zone_setting,
+};
 
 use crate::duration::{duration, format_duration};
 use quantity::Quantity;
@@ -195,8 +198,7 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
 
 /// Converts a value that comes as one text, in which `search_path` is a list.
 pub(crate) fn setting_value_of_text(name: &str, text: String) -> SetValue {
-    let schemas = text.split(',').map(|part| part.trim().trim_matches('"').to_owned());
-    SetValue::Values(if name.eq_ignore_ascii_case("search_path") { schemas.collect() } else { vec![text] })
+    SetValue::Values(if name.eq_ignore_ascii_case("search_path") { split_name_list(&text) } else { vec![text] })
 }
 
 /// Formats a Boolean setting as `on` or `off`.
@@ -324,7 +326,7 @@ impl Settings {
             SetValue::Values(values) => values,
         };
         let text = if name == "search_path" {
-            values.iter().map(|schema| quote_schema(schema)).collect::<Vec<_>>().join(", ")
+            values.iter().map(|schema| quote_identifier(schema)).collect::<Vec<_>>().join(", ")
         } else {
             values.join(", ")
         };
@@ -429,10 +431,13 @@ impl Settings {
 
     /// Returns the schemas searched for unqualified names.
     pub fn search_path(&self, user: &str) -> Vec<String> {
-        let text = self.get("search_path").unwrap_or(DEFAULT_SEARCH_PATH);
-        let schemas = text.split(',').map(|schema| schema.trim().trim_matches('"'));
-        let named = schemas.map(|schema| if schema == "$user" { user } else { schema });
-        named.filter(|schema| !schema.is_empty()).map(str::to_owned).collect()
+        let expand = |schema| if schema == "$user" { user.to_owned() } else { schema };
+        self.listed_schemas().into_iter().map(expand).collect()
+    }
+
+    /// Returns the search path with `$user` left as it is, since a statement can change its role.
+    pub(crate) fn listed_schemas(&self) -> Vec<String> {
+        split_name_list(self.get("search_path").unwrap_or(DEFAULT_SEARCH_PATH))
     }
 
     /// How long a statement may run.
@@ -460,11 +465,6 @@ impl Settings {
 
 fn read_only_error(name: &str) -> SqlError {
     SqlError::new(SqlState::CANT_CHANGE_RUNTIME_PARAM, format!("parameter \"{name}\" cannot be changed"))
-}
-
-fn quote_schema(schema: &str) -> String {
-    let plain = schema.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
-    if plain && !schema.is_empty() { schema.to_owned() } else { format!("\"{}\"", schema.replace(['"', ','], "")) }
 }
 
 #[cfg(test)]

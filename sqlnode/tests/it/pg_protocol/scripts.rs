@@ -77,6 +77,11 @@ async fn kept_plans_follow_the_session() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn search_path_is_read_as_in_postgresql() {
+    run_script("search_path").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn stored_literals_keep_their_meaning() {
     run_script("stored_literals").await;
 }

@@ -57,8 +57,7 @@ impl SessionInfo {
             }
             "intervalstyle" | "bytea_output" => value.to_lowercase(),
             "search_path" => {
-                let schemas = value.split(',').map(|schema| schema.trim().trim_matches('"'));
-                self.search_path = schemas.filter(|schema| !schema.is_empty()).map(str::to_owned).collect();
+                self.search_path = rockpool_types::split_name_list(value);
                 value.to_owned()
             }
             _ => value.to_owned(),

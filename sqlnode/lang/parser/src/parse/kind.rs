@@ -200,7 +200,7 @@ pub(super) fn setting_name(name: &ObjectName) -> Result<String> {
 /// Returns the text of a literal or identifier, for setting values and passwords.
 fn literal_or_ident_text(expr: &Expr) -> Result<String> {
     match expr {
-        Expr::Identifier(ident) => Ok(ident.value.clone()),
+        Expr::Identifier(ident) => Ok(case_fold_ident(ident)),
         Expr::Value(value) => match &value.value {
             Literal::Number(digits, _) => Ok(digits.clone()),
             Literal::Boolean(truth) => Ok(if *truth { "on" } else { "off" }.to_string()),

@@ -65,7 +65,7 @@ pub use derived_cast::check_record_cast;
 pub use encoding::Encoding;
 pub use enum_labels::EnumLabels;
 pub use json::{JSON_DEPTH_MAX, Json};
-pub use names::{KEY_WORDS, name_parts, quote_identifier};
+pub use names::{KEY_WORDS, name_parts, quote_identifier, split_name_list};
 pub use numeric::{NUMERIC_INTEGER_DIGITS_MAX, NUMERIC_SCALE_MAX, Numeric};
 pub use text::{decode_text, encode_text};
 pub use text_search::configuration::TextSearchConfiguration;

@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 /// categories are `U` (unreserved), `C` (column name), `T` (type or function name) and `R` (reserved).
 pub const KEY_WORDS: &str = include_str!("key_words");
 
+const NAME_BYTES_MAX: usize = 63;
 /// Far more than any valid name has.
 const NAME_PARTS_MAX: usize = 1_000;
 
@@ -22,6 +23,23 @@ pub fn quote_identifier(name: &str) -> String {
         true => name.to_string(),
         false => format!("\"{}\"", name.replace('"', "\"\"")),
     }
+}
+
+/// Splits the text of `search_path` into names. What is not in quotes is folded to lower case, and empty names are left out.
+#[doc(hidden)]
+pub fn split_name_list(text: &str) -> Vec<String> {
+    let mut is_quoted = false;
+    let items = text.split(|c| {
+        is_quoted ^= c == '"';
+        c == ',' && !is_quoted
+    });
+    let name = |item: &str| match item.strip_prefix('"') {
+        Some(quoted) => quoted.strip_suffix('"').unwrap_or(quoted).replace("\"\"", "\""),
+        None => item.to_ascii_lowercase(),
+    };
+    let names =
+        items.map(|item| name(item.trim())).map(|name| name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned());
+    names.filter(|name| !name.is_empty()).collect()
 }
 
 /// Splits a dotted name into its parts, each with a flag for whether it was quoted. Unquoted parts are lower-cased.

@@ -22,7 +22,7 @@ fn current_schema(_: &[Value], call: &Call<'_>) -> Result<Value> {
 
 /// Returns the schemas in the search path that exist.
 fn visible_schemas<'a>(call: &'a Call<'_>) -> impl Iterator<Item = &'a str> {
-    let path = call.context.search_path.iter().map(String::as_str);
+    let path = call.context.search_path.iter().map(|name| if name == "$user" { call.context.user } else { name });
     path.filter(|name| call.context.catalog.schema_oid(name).is_some())
 }
 

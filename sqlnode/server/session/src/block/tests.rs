@@ -147,9 +147,9 @@ fn validates_setting_names_and_values() {
     plan(&mut session, "SET my.own = 'x'").unwrap();
     assert!(matches!(plan(&mut session, "SHOW my.own"), Ok(Step::Show { value, .. }) if value == "x"));
     plan(&mut session, "SET search_path = alpha, \"$user\", public").unwrap();
-    assert_eq!(session.session_info().search_path, ["alpha", "ann", "public"]);
+    assert_eq!(session.session_info().search_path, ["alpha", "$user", "public"]);
     plan(&mut session, "RESET ALL").unwrap();
-    assert_eq!(session.session_info().search_path, ["ann", "public"]);
+    assert_eq!(session.session_info().search_path, ["$user", "public"]);
 }
 
 #[test]
