@@ -17,7 +17,6 @@ use tokio::time::{sleep, timeout};
 
 use super::NodeContext;
 
-const RECORD_FILE: &str = "clock.json";
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// It bounds the error of a reading.
 const READING_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,11 +25,11 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_SAMPLE_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(super) fn open(folder: &Path) -> Arc<NodeClock> {
-    let text = read_small_file(&folder.join(RECORD_FILE)).map_err(|error| error.to_string());
+    let text = read_small_file(&folder.join(ClockRecord::FILE)).map_err(|error| error.to_string());
     let record =
         text.and_then(|text| text.map(|it| serde_json::from_str(&it)).transpose().map_err(|it| it.to_string()));
     Arc::new(NodeClock::new(record.unwrap_or_else(|error| {
-        tracing::warn!(error, "{RECORD_FILE} can't be read, so the clock counts as having leapt");
+        tracing::warn!(error, "{} can't be read, so the clock counts as having leapt", ClockRecord::FILE);
         Some(ClockRecord::default())
     })))
 }
@@ -81,7 +80,7 @@ async fn judge_forever(context: &NodeContext) -> Infallible {
 
 async fn save_record(context: &NodeContext) {
     let text = serde_json::json!(context.clock.with_judge(|judge, now| judge.record(now))).to_string();
-    let path = context.folder.join(RECORD_FILE);
+    let path = context.folder.join(ClockRecord::FILE);
     if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write_atomically(&path, text.as_bytes(), 0o600)).await {
         tracing::warn!(%error, "the time is not recorded, so the next start may doubt its clock");
     }

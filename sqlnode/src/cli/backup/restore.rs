@@ -103,7 +103,8 @@ pub(in crate::cli) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let folder = shell_quote(&data.display().to_string());
     print_stdout(&format!(
         "{folder} is node {} of the new cluster {}, restored from\n{source}\n{authority}\n{password}{RESTORE_WARNING}\n\
-         The new cluster has no backup schedule; set one with `rockpool-node backup schedule`.\n\n\
+         The new cluster has no backup schedule; set one with `rockpool-node backup schedule`.\n\
+         If the backup is over an hour old and this host's clock is right, run `rockpool-node confirm-clock` after the start.\n\n\
          Next, with your settings: rockpool-node start --data {folder}\n",
         restored.identity.node_id, restored.identity.cluster_id,
     ))

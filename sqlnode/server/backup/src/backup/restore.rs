@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::{
-    Authority, ClusterId, DataFolder, Identity, IdentityRecord, Keyring, StoreState, write_pgpass,
+    Authority, ClusterId, DataFolder, Identity, IdentityRecord, Keyring, StoreState, write_atomically, write_pgpass,
 };
+use rockpool_database::clock::ClockRecord;
 use rockpool_database::database::{Database, Environment, SystemEnvironment};
 use rockpool_runtime::{Engine, EngineOptions};
 use rockpool_sql::Caches;
@@ -75,6 +76,9 @@ pub async fn restore(
     if let Some(password) = fresh_password.as_ref().or(root_password.as_ref()) {
         write_pgpass(data, password)?;
     }
+    // The backup is the new node's past, against which it judges this host's clock.
+    let past = serde_json::json!(ClockRecord::trusted_at(point.timeline.time_of(point.timestamp)));
+    write_atomically(&data.join(ClockRecord::FILE), past.to_string().as_bytes(), 0o600)?;
     folder.end_restore(&IdentityRecord { identity, store: StoreState::Opened })?;
     Ok(RestoreOutcome { identity, fingerprint, new_authority, new_password: fresh_password.is_some() })
 }

@@ -70,6 +70,16 @@ pub struct ClockRecord {
     probation: Option<Probation>,
 }
 
+impl ClockRecord {
+    /// The record's file in a data folder.
+    pub const FILE: &str = "clock.json";
+
+    /// Returns the record of a node that last trusted its clock at this time.
+    pub fn trusted_at(wall_ms: u64) -> ClockRecord {
+        ClockRecord { trusted_ms: wall_ms.try_into().unwrap_or(i64::MAX), probation: None }
+    }
+}
+
 /// A clock that has leapt, and the trusted time at which it is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Probation {

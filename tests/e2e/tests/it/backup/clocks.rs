@@ -80,6 +80,23 @@ async fn after_a_start_in_the_future_times_are_right_or_refused_and_no_backup_ha
 }
 
 #[tokio::test]
+async fn a_restored_node_doubts_a_clock_that_is_far_from_its_backup() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, (mut node, _)) = (folder.path(), start_scheduled(folder.path(), "--full-every 1h")?);
+    wait_for_increments(&node)?;
+    stop_node(&mut node)?;
+    for (name, days, is_doubted) in [("now", 0, false), ("ahead", 40, true)] {
+        expect(root, &format!("restore --from to --data {name}"), 0, "new cluster")?;
+        let mut restored = Node::new(&root.join(name))?;
+        start_ahead(root, &mut restored, days)?;
+        restored.wait_ready()?;
+        let doctor = run(root, &format!("doctor --data {name}"))?.1;
+        assert_eq!(doctor.contains("ahead of the last time that it trusted"), is_doubted, "{doctor}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_follower_in_the_future_uses_the_majoritys_time_and_is_not_ready() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (root, mut cluster) = (folder.path(), Cluster::start(folder.path(), 3)?);
