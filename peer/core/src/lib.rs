@@ -49,7 +49,7 @@ pub use network::{negotiation, overlay, packet, router, signal};
 pub use transfer::manifest;
 
 pub use aliases::*;
-pub use api::call::{Call, CallError, CallId, CallReply};
+pub use api::call::{Call, CallError, CallHashes, CallId, CallReply};
 #[doc(hidden)]
 pub use api::delivery::LostCopies;
 pub use api::delivery::{Delivery, DeliveryState};

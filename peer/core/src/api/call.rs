@@ -9,11 +9,13 @@
 //! random and stays the same on retries, so the cluster can execute a repeated call only once.
 
 use std::fmt;
+use std::sync::Arc;
 
 use rockpool_proto::AccountId;
 use rockpool_trust::{LedgerReply, LedgerRequest};
 
 use crate::api::stored_messages::{StoredMessageCall, StoredMessageReply};
+use crate::entry::StoredEntry;
 use crate::live::Lease;
 use crate::roster::Member;
 
@@ -49,6 +51,16 @@ pub enum Call {
         /// The time of the removal, in milliseconds since 1970-01-01 UTC.
         since_ms: u64,
     },
+}
+
+/// The hashes that go with a call's entry ids, since a rolled-back device gives one id to two entries.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct CallHashes {
+    /// The entry of which the call saves or deletes copies.
+    pub subject: Option<Arc<StoredEntry>>,
+    /// The tags of the heads that the call reports to the mailbox.
+    pub head_tags: Vec<u64>,
 }
 
 /// The cluster's reply to a [`Call`].

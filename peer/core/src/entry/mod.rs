@@ -329,10 +329,10 @@ impl StoredEntry {
         EntryPin { device: self.id.device, counter: self.id.counter, hash: self.hash.0 }
     }
 
-    /// Returns the entries of abandoned branches that this one replaces.
+    /// Returns whether the entry is one that its author wrote again after a rollback.
     #[doc(hidden)]
-    pub fn replaced_to_wire(&self) -> Vec<wire::ReplacedEntry> {
-        self.replaces.iter().copied().map(Replaced::to_wire).collect()
+    pub fn is_replacement(&self) -> bool {
+        !self.replaces.is_empty()
     }
 
     /// Converts to the wire type without copying header or body.

@@ -17,7 +17,7 @@ pub(crate) struct Replaced {
 }
 
 impl Replaced {
-    pub(crate) fn to_wire(self) -> wire::ReplacedEntry {
+    pub(super) fn to_wire(self) -> wire::ReplacedEntry {
         let hash = Bytes::copy_from_slice(&self.hash.0);
         wire::ReplacedEntry { first_counter: self.first, counter: self.counter, hash }
     }

@@ -63,6 +63,11 @@ impl MessageLog {
         (id.counter != pin.counter || self.hash_of(id) == Some(EntryHash(pin.hash))).then_some(id)
     }
 
+    /// Returns whether the log has another entry under a pinned id, and no replacement of the pinned one.
+    pub(crate) fn has_other_entry_at(&self, pin: EntryPin) -> bool {
+        self.kind(pin.into()).is_some() && self.find_pinned(pin).is_none()
+    }
+
     /// Returns the headers to send before a chain's entries from `first` on, in case the requester holds an abandoned
     /// branch. `None` means that no entries may be sent yet, since they could look like equivocation.
     pub(super) fn replacements_before(&self, device: DeviceId, first: u64) -> Option<Vec<Arc<StoredEntry>>> {
@@ -145,7 +150,7 @@ impl MessageLog {
     }
 
     /// Returns whether `theirs` is the first entry of another branch of our chain.
-    pub(super) fn begins_own_branch(&self, theirs: &StoredEntry) -> bool {
+    pub(crate) fn begins_own_branch(&self, theirs: &StoredEntry) -> bool {
         let (Some(chain), first) = (self.chains.get(&self.me), theirs.id.counter) else { return false };
         chain.summary_at(first).is_some_and(|ours| ours.hash != theirs.hash())
             && chain.summary_at(first - 1).is_none_or(|shared| theirs.header.previous == Some(shared.hash))

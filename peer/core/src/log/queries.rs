@@ -144,9 +144,11 @@ impl MessageLog {
 
     /// Returns whether an entry was validly retracted: by its author's account, by a vote, or by a moderator.
     pub fn is_retracted(&self, directory: &Directory, id: EntryId) -> bool {
-        self.retracted_by_vote.contains(&id)
-            || self.is_retracted_by_author(directory, id)
-            || self.is_deleted_by_moderator(directory, id)
+        self.is_retracted_by_author_or_vote(directory, id) || self.is_deleted_by_moderator(directory, id)
+    }
+
+    pub(crate) fn is_retracted_by_author_or_vote(&self, directory: &Directory, id: EntryId) -> bool {
+        self.retracted_by_vote.contains(&id) || self.is_retracted_by_author(directory, id)
     }
 
     pub(crate) fn is_retracted_by_author(&self, directory: &Directory, id: EntryId) -> bool {

@@ -7,9 +7,9 @@ use rockpool_proto::DeviceId;
 use rockpool_trust::Ledger;
 
 use super::{Peer, Upload};
-use crate::api::call::Call;
+use crate::api::call::{Call, CallHashes};
 use crate::api::delivery::Delivery;
-use crate::api::stored_messages::{Notice, NoticeReason};
+use crate::api::stored_messages::{Notice, NoticeReason, StoredMessageCall};
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, OrderKey, StoredEntry};
 use crate::live::Broadcast;
@@ -171,10 +171,21 @@ impl Peer {
         self.replication.has_gap_before(self.directory(), &self.log, entry.id)
     }
 
-    /// Returns the entry of which a call saves or deletes copies, if this device has at least its header.
+    /// Returns the hashes for a call that was just output.
     #[doc(hidden)]
-    pub fn subject_of(&self, call: &Call) -> Option<Arc<StoredEntry>> {
-        self.stored_messages.subject_of(self.conversation(), call)
+    pub fn hashes_for(&self, call: &Call) -> CallHashes {
+        let mut hashes = CallHashes::default();
+        match call {
+            Call::Kept(StoredMessageCall::Save(id, _)) => {
+                hashes.subject = self.stored_messages.entry_to_save(self.conversation(), *id)
+            }
+            Call::Kept(StoredMessageCall::Retract(id)) => hashes.subject = self.log.entry(*id),
+            Call::Kept(StoredMessageCall::Mailbox(request)) => {
+                hashes.head_tags = super::mailbox::head_tags(&self.log, request)
+            }
+            _ => {}
+        }
+        hashes
     }
 
     /// Returns the user's mentions or the pool's pinned announcements, oldest first.

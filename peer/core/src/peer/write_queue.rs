@@ -5,8 +5,8 @@
 //! ```
 //!
 //! No one sees our entry before it is durable, so a crash never produces two entries with one counter. A device with an
-//! empty store may have lost it. It writes only after its neighbours have reported what they hold of its chain, or
-//! after a timeout; so does a device that was restored from a backup. Automatic entries (withdrawals) always wait for
+//! empty store may have lost it. It writes only after its neighbours and the mailbox have said what they hold of its chain,
+//! or after a timeout; so does a device that was restored from a backup. Automatic entries (withdrawals) always wait for
 //! that, because any store may be an old copy. If our chain forks anyway, the log adopts the other branch, and the
 //! entries that it displaces are written again before any new one.
 
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::conversation::Conversation;
+use super::mailbox::Mailbox;
 use super::membership::Membership;
 use crate::api::event::Warning;
 use crate::api::input::CommandId;
@@ -43,6 +44,7 @@ pub(super) struct WriteContext<'a> {
     pub(super) log: &'a mut MessageLog,
     pub(super) overlay: &'a Overlay,
     pub(super) sync: &'a LogSync,
+    pub(super) mailbox: &'a Mailbox,
     pub(super) outbox: &'a mut Outbox,
 }
 
@@ -162,7 +164,9 @@ impl WriteQueue {
             let neighbours = ctx.overlay.wanted_links(membership.roster(), ctx.local.id);
             let has_answered = |device| ctx.sync.has_received_heads(device) || membership.is_excluded(device);
             let knows_members = membership.is_attached() && membership.authority().is_current();
-            *deadline <= ctx.now.time || (knows_members && neighbours.iter().all(|link| has_answered(link.device)))
+            let have_all_answered =
+                neighbours.iter().all(|link| has_answered(link.device)) && !ctx.mailbox.is_awaited();
+            *deadline <= ctx.now.time || (knows_members && have_all_answered)
         });
         let is_complete = self.heads_deadline.is_none() && !self.is_recovering(ctx);
         if is_complete && ctx.sync.has_received_any_heads() && std::mem::take(&mut self.is_marked_restored) {
@@ -178,6 +182,7 @@ impl WriteQueue {
     /// Returns whether others have entries of ours that we lack, because our store was lost or rolled back.
     fn is_recovering(&self, ctx: &WriteContext<'_>) -> bool {
         ctx.sync.has_found_own_fork()
+            || ctx.mailbox.is_recovering(ctx.membership)
             || (!self.has_written && ctx.sync.has_unrecovered_own_entries(ctx.local.id, ctx.log))
     }
 
@@ -294,7 +299,8 @@ mod tests {
     fn append_ready(f: &mut Fixture, queue: &mut WriteQueue) -> usize {
         let (overlay, sync) = (&Overlay::of(f.membership.roster()), &LogSync::default());
         let Fixture { now, local, membership, log, outbox, .. } = f;
-        let ctx = &mut WriteContext { now: *now, local, membership, log, overlay, sync, outbox };
+        let mailbox = &Mailbox::new(local, membership);
+        let ctx = &mut WriteContext { now: *now, local, membership, log, overlay, sync, mailbox, outbox };
         queue.check_own_chain(ctx);
         let ready = queue.take_ready(ctx);
         let count = ready.len();

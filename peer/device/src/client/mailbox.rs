@@ -1,7 +1,7 @@
 //! RPCs for pools' mailboxes, unread counts and Web Push. All are idempotent.
 
 use bytes::Bytes;
-use rockpool_proto::meta::v1::{self as meta, mailbox_client::MailboxClient, push_client::PushClient};
+use rockpool_proto::internal::meta::v1::{self as meta, mailbox_client::MailboxClient, push_client::PushClient};
 use tonic::{Code, Status};
 
 use super::Cluster;

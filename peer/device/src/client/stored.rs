@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use rockpool_peer_core::{
-    EntryId, NoticeReason, Quota, StoredEntry, StoredMessageCall, StoredMessageReply, StoredNotice,
+    CallHashes, EntryId, NoticeReason, Quota, StoredEntry, StoredMessageCall, StoredMessageReply, StoredNotice,
 };
 use rockpool_proto::internal::meta::v1 as meta;
 use rockpool_proto::internal::meta::v1::kept_client::KeptClient;
@@ -33,16 +33,16 @@ impl Cluster {
         pool: PoolId,
         call: StoredMessageCall,
     ) -> Result<StoredMessageReply, ApiError> {
-        self.stored_message_call_about(pool, call, None).await
+        self.stored_message_call_with_hashes(pool, call, CallHashes::default()).await
     }
 
-    /// `subject` is the entry that the call's id means.
-    pub(crate) async fn stored_message_call_about(
+    pub(crate) async fn stored_message_call_with_hashes(
         &self,
         pool: PoolId,
         call: StoredMessageCall,
-        subject: Option<&StoredEntry>,
+        CallHashes { subject, head_tags }: CallHashes,
     ) -> Result<StoredMessageReply, ApiError> {
+        let subject = subject.as_deref();
         let pool_id = Bytes::copy_from_slice(&pool.0);
         let refs = |ids: Vec<EntryId>| ids.into_iter().map(entry_ref_to_wire).collect();
         let meta::KeptDone {} = match call {
@@ -63,6 +63,7 @@ impl Cluster {
                 ));
             }
             StoredMessageCall::Mailbox(request) => {
+                let request = meta::MailboxRequest { head_tags, ..rockpool_proto::internal::convert(&*request) };
                 return Ok(StoredMessageReply::Mailbox(Box::new(self.exchange_mailbox(&request).await?)));
             }
             StoredMessageCall::Deposit(entry, absent) => {
@@ -77,7 +78,14 @@ impl Cluster {
                 call_service!(self, mark_read, meta::MarkReadRequest { pool_id, entries: refs(read) })
             }
             StoredMessageCall::Mute(muted) => call_service!(self, mute, meta::MuteRequest { pool_id, muted }),
-            StoredMessageCall::Retract(id) => call_service!(self, retract, message_ref_to_wire(pool, id, subject)),
+            StoredMessageCall::Retract(id) => {
+                let replacement = subject.filter(|it| it.is_replacement()).map(|it| it.without_body().to_wire());
+                call_service!(
+                    self,
+                    retract,
+                    meta::KeptMessage { replacement, ..message_ref_to_wire(pool, id, subject) }
+                )
+            }
         };
         Ok(StoredMessageReply::Done)
     }
@@ -113,7 +121,7 @@ fn message_ref_to_wire(pool: PoolId, id: EntryId, entry: Option<&StoredEntry>) -
         pool_id: Bytes::copy_from_slice(&pool.0),
         entry: Some(entry_ref_to_wire(id)),
         hash: entry.map(|entry| Bytes::copy_from_slice(&entry.hash().0)).unwrap_or_default(),
-        replaces: entry.map(StoredEntry::replaced_to_wire).unwrap_or_default(),
+        replacement: None,
     }
 }
 

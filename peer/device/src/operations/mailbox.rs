@@ -1,8 +1,8 @@
 //! The switch of a pool's mailbox, and the counts of what waits in the cluster for this device.
 
 use rockpool_peer_core::{EntryId, Whisper};
+use rockpool_proto::internal::meta::v1::{MailboxRequest, PoolUnread, WhisperTags};
 use rockpool_proto::limits::MAILBOX_DEVICES_MAX;
-use rockpool_proto::meta::v1::{MailboxRequest, PoolUnread, WhisperTags};
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_seal::ExchangeSecret;
 use rockpool_trust::{Action, Role};

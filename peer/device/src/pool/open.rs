@@ -353,8 +353,8 @@ impl OpenPool {
                 }
             }
             Output::Call(id, call) => {
-                let subject = self.machine.peer.subject_of(&call);
-                self.uplink.spawn_call(id, call, subject);
+                let hashes = self.machine.peer.hashes_for(&call);
+                self.uplink.spawn_call(id, call, hashes);
             }
             Output::Link(command) => {
                 self.paths.track_link_command(&command);

@@ -1,12 +1,10 @@
 //! The interface from an open pool to the cluster, and its production implementation.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use n0_future::time::{Duration, Instant};
 use rockpool_peer_core::live::Lease;
-use rockpool_peer_core::{Call, CallError, CallId, StoredEntry, StoredMessageReply};
+use rockpool_peer_core::{Call, CallError, CallHashes, CallId, StoredMessageReply};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::LedgerReply;
@@ -28,13 +26,13 @@ pub trait ClusterPort: Send {
     /// Makes one attempt at an RPC. A retry has the same `id`.
     fn call(&self, id: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>>;
 
-    /// Like [`call`](Self::call), with the entry that the call's id means, since a rolled-back device reuses ids.
+    /// Like [`call`](Self::call), with the hashes of the entries that the call names.
     #[doc(hidden)]
-    fn call_about(
+    fn call_with_hashes(
         &self,
         id: CallId,
         call: Call,
-        _subject: Option<Arc<StoredEntry>>,
+        _hashes: CallHashes,
     ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
         self.call(id, call)
     }
@@ -98,14 +96,14 @@ impl ClusterPort for GrpcClusterPort {
     }
 
     fn call(&self, id: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
-        self.call_about(id, call, None)
+        self.call_with_hashes(id, call, CallHashes::default())
     }
 
-    fn call_about(
+    fn call_with_hashes(
         &self,
         id: CallId,
         call: Call,
-        subject: Option<Arc<StoredEntry>>,
+        hashes: CallHashes,
     ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
         tracing::debug!(?id, ?call, "asking the cluster");
         let (cluster, pool) = (self.cluster.clone(), self.pool);
@@ -121,7 +119,7 @@ impl ClusterPort for GrpcClusterPort {
                     cluster.report(&report).await.map(|_| ClusterReply::Reported).map_err(to_call_error)
                 }
                 Call::Kept(call) => {
-                    let reply = cluster.stored_message_call_about(pool, call, subject.as_deref()).await;
+                    let reply = cluster.stored_message_call_with_hashes(pool, call, hashes).await;
                     reply.map(ClusterReply::Kept).map_err(to_call_error)
                 }
                 Call::Hold(broadcast) => {
@@ -197,8 +195,8 @@ impl Uplink {
     }
 
     /// Spawns an RPC in a task that outlives the open pool, because the RPC may be using a single-use refresh token.
-    pub(super) fn spawn_call(&self, id: CallId, call: Call, subject: Option<Arc<StoredEntry>>) {
-        let (answer, answered) = (self.port.call_about(id, call, subject), self.answered.clone());
+    pub(super) fn spawn_call(&self, id: CallId, call: Call, hashes: CallHashes) {
+        let (answer, answered) = (self.port.call_with_hashes(id, call, hashes), self.answered.clone());
         n0_future::task::spawn(async move { drop(answered.send((id, answer.await))) });
     }
 

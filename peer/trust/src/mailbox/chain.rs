@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use prost::Message as _;
 use rockpool_proto::DeviceId;
+use rockpool_proto::internal::meta::v1::{MailboxChain, MailboxEntry, MailboxEntryRecord};
 use rockpool_proto::limits::{LOG_ENTRY_EXTRA_BYTES, MAILBOX_BYTES_PER_DEVICE_MAX, MAILBOX_LIFE_MS};
-use rockpool_proto::meta::v1::{MailboxChain, MailboxEntry, MailboxEntryRecord};
 use rockpool_proto::peer::v1::{EntryHeader, EntryKind};
 
 use super::store::{MailboxError, MailboxStore, Outcome, decode, encode};
@@ -91,7 +91,7 @@ impl<S: MailboxStore> Chain<'_, S> {
         records.into_iter().map(parse).collect()
     }
 
-    fn get(&mut self, counter: u64) -> Outcome<Option<HeldEntry>, S> {
+    pub(super) fn get(&mut self, counter: u64) -> Outcome<Option<HeldEntry>, S> {
         Ok(self.read(counter, 1)?.pop())
     }
 
@@ -226,6 +226,7 @@ impl<S: MailboxStore> Chain<'_, S> {
         self.store.delete_entries(self.author, header.counter, self.range.last)?;
         (self.range.last, self.range.last_hash, self.range.bytes) = (header.counter - 1, header.previous_hash, bytes);
         self.range.bodies_from = self.range.bodies_from.min(header.counter);
+        self.range.confirmed = self.range.confirmed.min(self.range.last);
         Ok(())
     }
 

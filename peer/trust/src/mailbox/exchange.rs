@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message as _;
+use rockpool_proto::internal::meta::v1::{MailboxChain, MailboxDeviceRecord};
 use rockpool_proto::limits::{
     ENTRY_BODY_BYTES_MAX, ENTRY_HEADER_BYTES_MAX, MAILBOX_BYTES_PER_ACCOUNT_MAX, MAILBOX_BYTES_PER_DEVICE_MAX,
     MAILBOX_BYTES_PER_POOL_MAX, MAILBOX_CHAINS_PER_CALL_MAX, MAILBOX_DEVICES_MAX, MAILBOX_ENTRIES_PER_CALL_MAX,
     MAILBOX_KEYS_MAX, MAILBOX_LIFE_MS,
 };
-use rockpool_proto::meta::v1::{
-    MailboxChain, MailboxDeviceRecord, MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus,
-};
+use rockpool_proto::meta::v1::{MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus};
 use rockpool_proto::peer::v1::{EntryKind, EntryRef};
 use rockpool_proto::{DeviceId, Epoch, PoolId};
 
@@ -76,6 +75,7 @@ pub struct PoolMailbox<'a, S> {
     cluster_room: u64,
     stored_bytes: u64,
     kept_authors: Vec<DeviceId>,
+    head_tags: Vec<u64>,
 }
 
 impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
@@ -100,6 +100,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             cluster_room: u64::MAX,
             stored_bytes: 0,
             kept_authors: Vec::new(),
+            head_tags: Vec::new(),
         })
     }
 
@@ -118,6 +119,12 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     #[doc(hidden)]
     pub fn keeping_fetched(self, kept_authors: Vec<DeviceId>) -> Self {
         PoolMailbox { kept_authors, ..self }
+    }
+
+    /// Gives the [tags](head_tag) of the request's heads. Without them, each head is taken to be on the held branch.
+    #[doc(hidden)]
+    pub fn with_head_tags(self, head_tags: &[u64]) -> Self {
+        PoolMailbox { head_tags: head_tags.to_vec(), ..self }
     }
 
     /// Stores what `caller` sends, deletes what every device has, and returns what the caller lacks.
@@ -147,12 +154,19 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         request.keys.iter().for_each(|key| keys::store(&mut self.records, self.ledger, caller, key, self.now_ms));
         for author in self.authors() {
             let (head, last) = (self.head(caller, author), self.range(author).last);
-            if author == caller || head < last || head != head_in(&heads_before, author) {
+            let is_confirmed = self.check_head(caller, author, request)?;
+            if is_confirmed || author == caller || head < last || head != head_in(&heads_before, author) {
                 self.prune_chain(author)?;
             }
             if author != caller && !reply.more && !request.skipped_device_ids.iter().any(|id| *id == author.0[..]) {
                 self.deliver(caller, author, &mut reply)?;
             }
+        }
+        if !self.head_tags.is_empty() && !reply.more && !request.skipped_device_ids.iter().any(|id| *id == caller.0[..])
+        {
+            self.deliver(caller, caller, &mut reply)?;
+            // The caller sees from the range whether there is more of its own.
+            reply.more = false;
         }
         self.describe(caller, &mut reply);
         let own = self.ledger.owner_of(caller).map_or(&[][..], |person| &person.devices);
@@ -266,6 +280,9 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             if !self.chain(caller).adjoins(&entry)? {
                 continue;
             }
+            if !is_backfill {
+                self.confirm(caller, caller, range.last);
+            }
             // This comes before the quota, so that a moderator can delete what has filled the mailbox.
             if entry.header.kind() == EntryKind::Retract {
                 self.apply_retraction(caller, entry.body())?;
@@ -348,9 +365,36 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         Ok(())
     }
 
+    /// Checks whether the caller's head is on the held branch of a chain, and returns whether that confirms more of it.
+    fn check_head(&mut self, caller: DeviceId, author: DeviceId, request: &MailboxRequest) -> Outcome<bool, S> {
+        let Some(at) = request.heads.iter().position(|head| head.device_id == author.0[..]) else { return Ok(false) };
+        let (head, range) = (request.heads[at].counter, self.range(author));
+        let is_held = match self.head_tags.get(at).copied() {
+            _ if head.min(range.last) <= range.confirmed => return Ok(false),
+            Some(tag) => self.chain(author).get(head)?.is_some_and(|entry| head_tag(entry.hash()) == tag),
+            None => true,
+        };
+        Ok(is_held && self.confirm(caller, author, head.min(range.last)))
+    }
+
+    /// Records that `holder` has an author's held entries up to a counter, and returns whether that is news. The author may yet
+    /// be rolled back, so it confirms only what the readers have reported.
+    fn confirm(&mut self, holder: DeviceId, author: DeviceId, counter: u64) -> bool {
+        let counter = if holder == author { counter.min(self.fetched(author).unwrap_or(0)) } else { counter };
+        let range = self.chain(author).range;
+        let is_news = counter > range.confirmed;
+        range.confirmed = range.confirmed.max(counter);
+        is_news
+    }
+
+    /// Returns the lowest head of a chain that its readers have reported, if it has readers.
+    fn fetched(&self, author: DeviceId) -> Option<u64> {
+        self.admitted.iter().filter(|reader| **reader != author).map(|reader| self.head(*reader, author)).min()
+    }
+
     fn prune_chain(&mut self, author: DeviceId) -> Outcome<(), S> {
-        let readers = self.admitted.iter().filter(|reader| **reader != author);
-        let fetched = readers.map(|reader| self.head(*reader, author)).min().unwrap_or(u64::MAX);
+        // After a rollback of the author, the readers' heads may all be on another branch.
+        let fetched = self.fetched(author).map_or(u64::MAX, |fetched| fetched.min(self.range(author).confirmed));
         let fetched = if self.kept_authors.contains(&author) { 0 } else { fetched };
         let (now_ms, keep_ms) = (self.now_ms, self.keep_ms);
         self.chain(author).prune(fetched, now_ms, keep_ms)
@@ -397,6 +441,12 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         let latest_ms = seen_ms.max(joined_ms).max(self.ledger.mailbox_since().map(|since| since.ms));
         latest_ms.is_some_and(|at_ms| self.now_ms < at_ms.saturating_add(MAILBOX_LIFE_MS))
     }
+}
+
+/// Returns the part of an entry's hash that accompanies a reported head.
+#[doc(hidden)]
+pub fn head_tag(hash: [u8; 32]) -> u64 {
+    u64::from_le_bytes(*hash.first_chunk().expect("a hash has more than eight bytes"))
 }
 
 /// Deletes the encrypted body of a retracted entry, if the mailbox holds it.

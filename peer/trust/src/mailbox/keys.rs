@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use rockpool_proto::internal::meta::v1::{MailboxDeviceRecord, MailboxKey, MailboxKeyRecord};
 use rockpool_proto::limits::{MAILBOX_KEYS_MAX, MAILBOX_LIFE_MS};
-use rockpool_proto::meta::v1::{MailboxDeviceRecord, MailboxKey, MailboxKeyRecord};
 use rockpool_proto::{DeviceId, Epoch};
 
 use crate::ledger::Ledger;

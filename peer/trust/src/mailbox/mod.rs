@@ -16,7 +16,7 @@ mod moderation;
 mod store;
 mod unread;
 
-pub use exchange::{ExchangeOutcome, PoolMailbox, discard_late, retract, retract_entry};
+pub use exchange::{ExchangeOutcome, PoolMailbox, discard_late, head_tag, retract, retract_entry};
 #[doc(hidden)]
 pub use keys::LATER_EPOCHS;
 pub use store::{MailboxError, MailboxStore};

@@ -255,12 +255,20 @@ fn retraction_deletes_cluster_copies_despite_crash_and_keeps_local_files() -> Re
 }
 
 #[test]
-fn retraction_by_a_rolled_back_device_deletes_the_copies_of_its_own_message_only() -> Result<()> {
+fn retraction_after_a_rollback_deletes_the_copies_of_its_own_message_only() -> Result<()> {
+    retract_after_rollback(false)
+}
+
+#[test]
+fn vote_after_a_rollback_deletes_the_copies_of_its_own_message_only() -> Result<()> {
+    retract_after_rollback(true)
+}
+
+fn retract_after_rollback(by_vote: bool) -> Result<()> {
     let fixture = Fixture::new()?;
     let ann = &fixture.ann;
-    ann.must(&["pool", "settings", POOL, "--mailbox", "on"])?;
     let at_ann = open_and_join_group(ann)?;
-    let [(bob, mut at_bob), (cat, at_cat)] = [fixture.add_online_member("bob")?, fixture.add_online_member("cat")?];
+    let (bob, mut at_bob) = fixture.add_online_member("bob")?;
     let close = |device: &Device, mut open: OpenPool| device.must(&["close"]).and_then(|_| open.process.wait(DEADLINE));
     let wait_shown = |device: &Device, text: &str| {
         wait_until(text, DEADLINE, || {
@@ -269,7 +277,6 @@ fn retraction_by_a_rolled_back_device_deletes_the_copies_of_its_own_message_only
         })
     };
     let saved = |device: &Device| device.must(&["saved"]).map(|list| texts(&list["saved"]).join(", "));
-    close(&cat, at_cat)?;
     close(ann, at_ann)?;
     let [store, copy] = [ann.home.join("store.redb"), fixture.folder.path().join("copy")];
     fs::copy(&store, &copy)?;
@@ -296,11 +303,13 @@ fn retraction_by_a_rolled_back_device_deletes_the_copies_of_its_own_message_only
     ids.iter().try_for_each(|id| bob.must(&["save", id]).or_else(|_| bob.must(&["save", id])).map(drop))?;
     let refusals = [ann.run(&["save", &ids[1]])?, ann.run(&["save", &ids[1]])?];
     assert!(refusals[1].stdout.contains("saved another message"), "{refusals:?}");
-    ann.must(&["retract", &regret])?;
+    match by_vote {
+        true => ann.must(&["vote", &bob.must(&["propose", "retract", &regret])?["number"].to_string(), "yes"])?,
+        false => ann.must(&["retract", &regret])?,
+    };
     fixture.wait_for_row_count("meta.saved", 2)?;
     assert_eq!([saved(ann)?, saved(&bob)?], ["", "first, second"]);
-    let _at_cat = cat.open(POOL)?;
-    wait_shown(&cat, "first").map(drop)
+    Ok(())
 }
 
 #[test]

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rockpool_device::client::ClusterEvent;
 use rockpool_device::pool::{ClusterConnection, ClusterPort, ClusterReply};
 use rockpool_overlay::Tree;
-use rockpool_peer_core::{Call, CallError, CallId, Quota, StoredEntry, StoredMessageCall, StoredMessageReply};
+use rockpool_peer_core::{Call, CallError, CallHashes, CallId, Quota, StoredMessageCall, StoredMessageReply};
 use rockpool_proto::DeviceId;
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster::Kind};
 use rockpool_trust::mailbox::{PoolMailbox, retract_entry};
@@ -286,7 +286,7 @@ impl Cluster {
         }
     }
 
-    fn answer(&mut self, device: Device, call: Call, subject: Option<&StoredEntry>) -> Result<ClusterReply, CallError> {
+    fn answer(&mut self, device: Device, call: Call, hashes: &CallHashes) -> Result<ClusterReply, CallError> {
         match call {
             _ if !self.roster.contains_key(&device) => Err(CallError::Unavailable),
             Call::Ledger(request) => {
@@ -308,7 +308,7 @@ impl Cluster {
             }
             Call::Members => Ok(ClusterReply::Members(self.members())),
             Call::Report(_) => Ok(ClusterReply::Reported),
-            Call::Kept(call) => Ok(ClusterReply::Kept(self.store(self.id_of(device), call, subject))),
+            Call::Kept(call) => Ok(ClusterReply::Kept(self.store(self.id_of(device), call, hashes))),
             Call::Hold(_) | Call::Release(_) | Call::Remove { .. } => {
                 Err(CallError::Refused("this cluster has no such service".into()))
             }
@@ -316,22 +316,18 @@ impl Cluster {
     }
 
     /// Serves the mailbox. Saved messages and notices are acknowledged and dropped; the pool simulation checks those.
-    fn store(
-        &mut self,
-        caller: DeviceId,
-        call: StoredMessageCall,
-        subject: Option<&StoredEntry>,
-    ) -> StoredMessageReply {
+    fn store(&mut self, caller: DeviceId, call: StoredMessageCall, hashes: &CallHashes) -> StoredMessageReply {
         match call {
             StoredMessageCall::Mailbox(request) => {
                 let keep_ms = self.retention.map(|rule| rule.keep_seconds * 1_000);
                 let mailbox = PoolMailbox::open(&mut self.mailbox, &self.ledger, self.clock.now_ms(), keep_ms);
-                let exchange =
-                    mailbox.and_then(|it| it.exchange(caller, &request)).expect("the mailbox takes an honest request");
+                let exchange = mailbox
+                    .and_then(|it| it.with_head_tags(&hashes.head_tags).exchange(caller, &request))
+                    .expect("the mailbox takes an honest request");
                 StoredMessageReply::Mailbox(Box::new(exchange.reply))
             }
             StoredMessageCall::Retract(id) => {
-                let hash = subject.map(|entry| entry.hash().0);
+                let hash = hashes.subject.as_ref().map(|entry| entry.hash().0);
                 self.mailbox.retracted.insert((id.device, id.counter, hash));
                 retract_entry(&mut self.mailbox, id.device, id.counter, hash).expect("the mailbox reads its own rows");
                 StoredMessageReply::Done
@@ -374,16 +370,16 @@ impl ClusterPort for Port {
     }
 
     fn call(&self, id: CallId, call: Call) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
-        self.call_about(id, call, None)
+        self.call_with_hashes(id, call, CallHashes::default())
     }
 
-    fn call_about(
+    fn call_with_hashes(
         &self,
         _: CallId,
         call: Call,
-        subject: Option<Arc<StoredEntry>>,
+        hashes: CallHashes,
     ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
-        let reply = self.cluster.lock().answer(self.device, call, subject.as_deref());
+        let reply = self.cluster.lock().answer(self.device, call, &hashes);
         Box::pin(async move {
             tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             reply

@@ -162,10 +162,15 @@ impl Peer {
         has_drafts
     }
 
-    /// Adopts another branch of our chain if a neighbour has one. The parts then let go of the ids that we abandoned.
+    /// Adopts another branch of our chain if a neighbour or the mailbox has one. The parts then let go of the ids that we
+    /// abandoned.
     fn adopt_own_branch(&mut self) {
-        let may_adopt = !self.stored_messages.is_about_to_pin();
-        let adopted = if may_adopt { self.with_replication(Replication::adopt_own_branch) } else { None };
+        let adopted = match self.stored_messages.is_about_to_pin() {
+            true => None,
+            false => self
+                .with_replication(Replication::adopt_own_branch)
+                .or_else(|| self.with_mailbox(Mailbox::adopt_own_branch)),
+        };
         if let Some(first) = self.log.take_rewind() {
             self.replication.handle_rewind(self.now.time, &self.log, first);
             self.write_queue.handle_rewind(first);

@@ -68,6 +68,9 @@ impl Peer {
             if let LedgerChange::Retracted(pin) = change
                 && let Some(id) = self.log.retract_by_vote(pin)
             {
+                if is_news {
+                    self.with_stored_messages(|stored, ctx| stored.complete_retraction(ctx.conversation, id));
+                }
                 self.end_offer(id);
                 self.outbox.event(Event::Retracted(id));
             }

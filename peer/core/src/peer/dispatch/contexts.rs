@@ -67,6 +67,7 @@ impl Peer {
             log: &mut self.log,
             overlay: self.connections.topology.overlay(),
             sync: self.replication.sync(),
+            mailbox: &self.mailbox,
             outbox: &mut self.outbox,
         };
         step(&mut self.write_queue, &mut ctx)

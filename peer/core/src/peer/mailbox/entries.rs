@@ -71,6 +71,8 @@ pub(super) struct Inserted {
     pub(super) stalled: BTreeSet<DeviceId>,
     /// The first id of each branch that was discarded because its author replaced it.
     pub(super) replaced: Vec<EntryId>,
+    /// Entries of our own chain, which are not added here.
+    pub(super) own: Vec<StoredEntry>,
 }
 
 /// Adds entries to the log, which verifies them as it does those from a link.
@@ -81,7 +83,8 @@ pub(super) fn insert(ctx: &mut MailboxContext<'_>, items: &[MailboxEntry]) -> In
         let header = wire::Entry { body: Default::default(), ..sealed.clone() };
         let Ok(header) = StoredEntry::from_wire(ctx.local.pool, header) else { continue };
         let author = header.id.device;
-        if author == ctx.local.id || inserted.stalled.contains(&author) {
+        // A replacement may end the abandoned branch that has stalled its chain.
+        if inserted.stalled.contains(&author) && !header.is_replacement() {
             continue;
         }
         if epoch.0 > 0 {
@@ -93,6 +96,10 @@ pub(super) fn insert(ctx: &mut MailboxContext<'_>, items: &[MailboxEntry]) -> In
         }
         // A wrong body does not hold up its chain. The log requests it from other devices.
         let entry = StoredEntry::from_wire(ctx.local.pool, sealed).unwrap_or(header);
+        if author == ctx.local.id {
+            inserted.own.push(entry);
+            continue;
+        }
         if ctx.membership.authority().is_after_removal(&entry) {
             inserted.stalled.insert(author);
             continue;

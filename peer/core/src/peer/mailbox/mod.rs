@@ -12,6 +12,7 @@
 mod context;
 mod entries;
 mod keys;
+mod own_chain;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,10 +25,12 @@ use rockpool_proto::meta::v1::{
     MailboxEntry, MailboxKey, MailboxReply, MailboxRequest, MailboxStatus, ModerationSwitch,
 };
 use rockpool_proto::peer::v1::EntryRef;
-use rockpool_trust::Ledger;
+use rockpool_trust::mailbox::head_tag;
+use rockpool_trust::{EntryPin, Ledger};
 
 pub(super) use self::context::MailboxContext;
 use self::context::device_id;
+use self::own_chain::OwnChainRecovery;
 use super::delivery::MailboxProgress;
 use super::membership::Membership;
 use crate::api::call::{Call, CallError, CallId, CallReply};
@@ -37,6 +40,7 @@ use crate::common::local_device::LocalDevice;
 use crate::common::rng::Rng;
 use crate::common::time::Time;
 use crate::entry::{EntryId, StoredEntry};
+use crate::log::MessageLog;
 
 /// The interval between polls. Entries of present devices arrive over links; a poll finds those that did not.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
@@ -52,6 +56,14 @@ struct HeldRange {
     last_hash: Bytes,
     wanted_from: u64,
     wants_bodies: bool,
+}
+
+impl HeldRange {
+    /// Returns whether we have abandoned the range's branch, and written its last entry again.
+    fn is_replaced(&self, ctx: &MailboxContext<'_>) -> bool {
+        let pin = |hash| EntryPin { device: ctx.local.id, counter: self.last, hash };
+        self.last_hash[..].try_into().is_ok_and(|hash| ctx.log.current_id(pin(hash)).counter != self.last)
+    }
 }
 
 #[derive(Debug)]
@@ -76,6 +88,9 @@ pub(super) struct Mailbox {
     is_busy: bool,
     /// `None` until the cluster has replied.
     held: Option<HeldRange>,
+    /// Whether any call has ended, even with an error.
+    has_called: bool,
+    recovery: OwnChainRecovery,
     delivered_counter: u64,
     /// What the last reply said, until the delivery marks take it.
     progress: Option<MailboxProgress>,
@@ -104,6 +119,8 @@ impl Mailbox {
             wake_at: None,
             is_busy: false,
             held: None,
+            has_called: false,
+            recovery: OwnChainRecovery::default(),
             delivered_counter: 0,
             progress: None,
             wrapped_keys: Vec::new(),
@@ -129,10 +146,32 @@ impl Mailbox {
         self.is_busy
     }
 
+    /// Returns whether the first reply is still to come, which may bring entries of ours that we lack.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.is_on && !self.has_called
+    }
+
+    /// Returns whether we are taking back entries of ours.
+    pub(super) fn is_recovering(&self, membership: &Membership) -> bool {
+        self.recovery.is_running() && membership.is_online() && !membership.authority().is_forked()
+    }
+
+    /// Adopts the branch of our chain that the mailbox holds, and returns its first entry. Waits until our entries are durable,
+    /// as for a neighbour's branch.
+    pub(super) fn adopt_own_branch(&mut self, ctx: &mut MailboxContext<'_>) -> Option<Arc<StoredEntry>> {
+        if ctx.own_counter() < ctx.log.chain_length(ctx.local.id) {
+            return None;
+        }
+        let theirs =
+            self.recovery.take_fork().filter(|it| ctx.log.begins_own_branch(it) && !ctx.log.is_abandoned(it))?;
+        Some(ctx.log.adopt_own_branch(ctx.membership.directory(), theirs, ctx.now.wall_ms))
+    }
+
     /// Polls at once, because the cluster is back or the ledger or the keys have changed.
     pub(super) fn poll_now(&mut self, now: Time) {
         (self.poll_at, self.backoff_until) = (now, None);
         self.skipped.clear();
+        self.recovery.retry();
     }
 
     /// Polls shortly: to fetch what a device wrote before it had a link to this one, or to report what came over a link.
@@ -143,6 +182,7 @@ impl Mailbox {
     /// Handles the removal of our entries from `first` on.
     pub(super) fn handle_rewind(&mut self, first: EntryId) {
         self.delivered_counter = self.delivered_counter.min(first.counter - 1);
+        self.recovery.handle_rewind(first.counter);
     }
 
     // ---- Requests ----------------------------------------------------------------------------------------------------
@@ -161,7 +201,8 @@ impl Mailbox {
             self.wake_at = self.backoff_until;
             return;
         }
-        let (is_ready, is_poll_due) = (authority.is_current() && ctx.is_durable, self.poll_at <= now);
+        let (is_ready, is_poll_due) =
+            (authority.is_current() && ctx.is_durable && !self.recovery.has_fork(), self.poll_at <= now);
         let (upload, restart) = (self.pending_upload(ctx), self.must_restart(ctx));
         self.is_busy = is_poll_due || restart || upload.is_some();
         self.wake_at = Some(self.poll_at).filter(|_| !is_poll_due);
@@ -198,12 +239,13 @@ impl Mailbox {
         })
     }
 
-    /// Returns whether the held range must be replaced. Readers may have a diverged range, so that waits until a linked
-    /// device has returned what it has of our chain.
+    /// Returns whether the held range must be replaced. A diverged one stays while it may have the only copy of an entry.
+    /// Readers may have its branch too, so a linked device must first have returned what it has of our chain.
     fn must_restart(&self, ctx: &MailboxContext<'_>) -> bool {
-        let is_cut_off = |held: &HeldRange| held.last > 0 && held.last + 1 < ctx.log.first_sendable_counter();
-        let is_resolved = ctx.replication.sync().has_verified_own_chain(ctx.log) && !ctx.log.has_displaced();
-        self.held.as_ref().is_some_and(is_cut_off) || (self.has_diverged(ctx) && is_resolved)
+        let Some(held) = &self.held else { return false };
+        let is_cut_off = held.last > 0 && held.last + 1 < ctx.log.first_sendable_counter();
+        let is_spent = held.first > held.last && ctx.replication.sync().has_verified_own_chain(ctx.log);
+        is_cut_off || (self.has_diverged(ctx) && !ctx.log.has_displaced() && (is_spent || held.is_replaced(ctx)))
     }
 
     /// Returns the entries to send next: new ones first, then earlier ones that a device lacks.
@@ -226,7 +268,10 @@ impl Mailbox {
 
     fn request(&mut self, ctx: &MailboxContext<'_>) -> MailboxRequest {
         let id = |device: DeviceId| Bytes::copy_from_slice(&device.0);
-        let mut heads = Vec::from_iter(ctx.log.mailbox_heads(ctx.membership.directory()));
+        let (me, own_counter) = (ctx.local.id, ctx.own_counter());
+        let others = ctx.log.mailbox_heads(ctx.membership.directory()).filter(|(device, _)| *device != me);
+        let mut heads = Vec::from_iter([(me, self.recovery.reported_head(own_counter))].into_iter().chain(others));
+        let skipped = self.recovery.is_stuck(own_counter).then_some(me).into_iter().chain(self.skipped.iter().copied());
         // Former members' chains go last, in case a long-lived pool has too many.
         heads.sort_by_key(|(device, _)| !ctx.membership.authority().admits(*device));
         heads.truncate(MAILBOX_CHAINS_PER_CALL_MAX);
@@ -235,7 +280,7 @@ impl Mailbox {
             moderation: moderation.map(|(on, at_ms)| ModerationSwitch { on, at_ms }),
             pool_id: Bytes::copy_from_slice(&ctx.local.pool.0),
             heads: heads.into_iter().map(|(device, counter)| EntryRef { device_id: id(device), counter }).collect(),
-            skipped_device_ids: self.skipped.iter().take(MAILBOX_CHAINS_PER_CALL_MAX).copied().map(id).collect(),
+            skipped_device_ids: skipped.take(MAILBOX_CHAINS_PER_CALL_MAX).map(id).collect(),
             wanted_epochs: keys::missing_epochs(ctx),
             received_epochs: std::mem::take(&mut self.received_epochs),
             keys: std::mem::take(&mut self.wrapped_keys),
@@ -254,6 +299,7 @@ impl Mailbox {
         result: &'a Result<CallReply, CallError>,
     ) -> Option<&'a MailboxReply> {
         self.call.as_ref().filter(|call| call.id == id)?;
+        self.has_called = true;
         match result {
             Ok(CallReply::Kept(StoredMessageReply::Mailbox(reply))) => {
                 self.received_epochs = keys::unwrap(ctx, &reply.keys);
@@ -262,7 +308,7 @@ impl Mailbox {
             Err(CallError::Refused(why)) => self.report(ctx, Some(MailboxNotice::Refused(why.clone()))),
             _ => {}
         }
-        (self.call, self.poll_at) = (None, ctx.now.time);
+        (self.call, self.poll_at, self.recovery) = (None, ctx.now.time, OwnChainRecovery::default());
         self.back_off(ctx.now.time);
         None
     }
@@ -275,11 +321,16 @@ impl Mailbox {
         }
         if !matches!(reply.status(), MailboxStatus::Open | MailboxStatus::Full | MailboxStatus::ClusterFull) {
             (self.held, self.delivered_counter, self.progress) = (None, 0, Some(MailboxProgress::default()));
+            self.recovery = OwnChainRecovery::default();
             let is_too_large = reply.status() == MailboxStatus::TooManyDevices;
             self.report(ctx, is_too_large.then_some(MailboxNotice::TooManyDevices));
             return Vec::new();
         }
-        let inserted = entries::insert(ctx, &reply.entries);
+        let mut inserted = entries::insert(ctx, &reply.entries);
+        // Ours come only after all others.
+        if !reply.more {
+            inserted.entries.extend(self.recovery.handle_entries(ctx, std::mem::take(&mut inserted.own)));
+        }
         inserted.replaced.iter().for_each(|first| ctx.outbox.warn(Warning::Equivocation(*first)));
         ctx.replication.sync.announce_entries(now, &inserted.entries);
         if !reply.more {
@@ -290,7 +341,7 @@ impl Mailbox {
         self.wrapped_keys = keys::wrap(ctx, &reply.wanted_keys, &mut self.rng);
         let has_moved = self.update_held_range(ctx, reply);
 
-        let has_fetched = has_stalled || !inserted.entries.is_empty();
+        let has_fetched = has_stalled || !inserted.entries.is_empty() || self.recovery.is_running();
         if has_fetched || !self.wrapped_keys.is_empty() || !self.received_epochs.is_empty() {
             self.poll_at = now;
         } else if !reply.more {
@@ -312,6 +363,7 @@ impl Mailbox {
         let held = HeldRange { first, last, last_hash: reply.last_hash.clone(), wanted_from, wants_bodies };
         let has_moved = self.held.replace(held).is_none_or(|before| (before.first, before.last) != (first, last));
         let has_diverged = self.has_diverged(ctx);
+        self.recovery.handle_range((has_diverged && first <= last).then_some(first));
         // A reader may lack the key of what was just stored, until the next call has left it.
         if has_diverged || self.wrapped_keys.is_empty() {
             // Entries beyond a gap are of no use to the device that lacks the gap.
@@ -327,7 +379,9 @@ impl Mailbox {
             });
         }
         if has_diverged {
-            self.report(ctx, Some(MailboxNotice::Diverged));
+            if !self.recovery.is_running() && !self.must_restart(ctx) {
+                self.report(ctx, Some(MailboxNotice::Diverged));
+            }
         } else if reply.status() == MailboxStatus::Full {
             self.report(ctx, Some(MailboxNotice::Full));
         } else if reply.status() == MailboxStatus::ClusterFull {
@@ -356,6 +410,12 @@ impl Mailbox {
 enum Upload {
     New { first: u64 },
     Earlier { first: u64, end: u64, bodies: bool },
+}
+
+/// Returns the tags of a request's heads.
+pub(super) fn head_tags(log: &MessageLog, request: &MailboxRequest) -> Vec<u64> {
+    let hash = |head: &EntryRef| log.hash_of(EntryId { device: device_id(&head.device_id)?, counter: head.counter });
+    request.heads.iter().map(|head| hash(head).map_or(0, |hash| head_tag(hash.0))).collect()
 }
 
 fn is_on(membership: &Membership) -> bool {

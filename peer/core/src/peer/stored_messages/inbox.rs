@@ -88,10 +88,17 @@ impl Inbox {
         state: NoticeState,
     ) -> Option<Notice> {
         let (id, text) = match reason {
-            NoticeReason::Tagged if conversation.is_retracted(id) => return None,
-            NoticeReason::Tagged => {
-                (id, self.unretracted_entry(conversation, id).and_then(|entry| current_text(conversation, &entry)))
-            }
+            NoticeReason::Tagged => match self.mention(conversation, id) {
+                Some(entry) => (id, current_text(conversation, &entry)),
+                // The cluster has dropped its copy, and the message has not arrived.
+                None if !self.copies.contains_key(&id)
+                    && conversation.log.kind(id).is_none()
+                    && !conversation.is_retracted(id) =>
+                {
+                    (id, None)
+                }
+                None => return None,
+            },
             NoticeReason::Announced => {
                 let mut pins = pinned(conversation).map(|it| it.entry).filter(|pin| EntryId::from(*pin) == id);
                 // If the announcement was written again, its pinned id now belongs to another message.
@@ -101,6 +108,24 @@ impl Inbox {
             }
         };
         Some(Notice { id, at_ms: state.at_ms, text, read: state.read })
+    }
+
+    /// Returns the unretracted entry with this id that mentions the user, or whose unreadable text may. After its author's
+    /// rollback, the log and the cluster can have different entries under one id.
+    fn mention(&self, conversation: Conversation<'_>, id: EntryId) -> Option<Arc<StoredEntry>> {
+        let is_replaced = |entry: &StoredEntry| {
+            let mut replaced = self.copies.values().flat_map(|copy| &copy.replaces);
+            conversation.log.is_abandoned(entry) || replaced.any(|it| it.hash == entry.hash())
+        };
+        let copy = self.decrypted_copy(conversation, id);
+        let is_other = |entry: &StoredEntry| copy.as_ref().is_some_and(|copy| copy.hash() != entry.hash());
+        let may_mention = |entry: &Arc<StoredEntry>| match entry.body {
+            Body::Text(_) => is_mentioned_in(conversation, entry),
+            _ => entry.kind == Kind::Text && !is_other(entry),
+        };
+        let entries = conversation.log.entry(id).into_iter().chain(copy.clone()).filter(may_mention);
+        let entries = entries.filter(|entry| !is_replaced(entry) && !is_retracted(conversation, entry.pin()));
+        entries.min_by_key(|entry| !matches!(entry.body, Body::Text(_)))
     }
 
     /// Returns the pinned announcements that have not been reported, unless their text will never be readable here.
@@ -113,7 +138,7 @@ impl Inbox {
                 || self.copies.contains_key(&id)
                 || self.unchecked.iter().any(|(_, copy)| copy.id == id);
             let may_arrive = membership.directory().may_read(membership.me(), id.device, at.ms)
-                && !conversation.is_retracted(id)
+                && !is_retracted(conversation, *pin)
                 && (log.awaits_body_or_key(id) || (is_in_cluster && id.counter > log.chain_length(id.device)));
             (text.is_some() || may_arrive).then_some(Notice { id, at_ms: at.ms, text, read: false })
         };
@@ -138,7 +163,7 @@ impl Inbox {
     /// Returns an announcement's text as it was pinned, ignoring later edits, because that is what a role or a vote
     /// approved.
     fn pinned_text(&self, conversation: Conversation<'_>, pin: EntryPin) -> Option<String> {
-        let id = Some(EntryId::from(pin)).filter(|_| !conversation.is_retracted(conversation.log.current_id(pin)))?;
+        let id = Some(EntryId::from(pin)).filter(|_| !is_retracted(conversation, pin))?;
         conversation.log.entry(id).into_iter().chain(self.decrypted_copy(conversation, id)).find_map(|entry| {
             match &entry.body {
                 Body::Text(text) if entry.kind == Kind::Text && entry.pin() == pin => Some(text.text.clone()),
@@ -189,6 +214,7 @@ impl Inbox {
     fn verify_copies(&mut self, conversation: Conversation<'_>) {
         let (membership, directory) = (conversation.membership, conversation.membership.directory());
         let knows_me = directory.member_of(membership.me()).is_some();
+        let mut mentioning = Vec::new();
         for (reason, copy) in std::mem::take(&mut self.unchecked) {
             let id = copy.id;
             let knows_epoch = membership.authority().knows_epoch(Epoch(copy.header.group_epoch));
@@ -201,15 +227,12 @@ impl Inbox {
                 continue;
             }
             self.copies.insert(id, copy);
-            // The list of mentioned accounts is encrypted with the message. If we can decrypt it, trust that list
-            // rather than the cluster's notice.
-            let may_tag =
-                |entry: &StoredEntry| !matches!(entry.body, Body::Text(_)) || is_mentioned_in(conversation, entry);
-            let mention = self
-                .unretracted_entry(conversation, id)
-                .filter(|entry| reason == NoticeReason::Tagged && may_tag(entry));
-            self.mentions.extend(mention);
+            mentioning.extend((reason == NoticeReason::Tagged).then_some(id));
         }
+        // The list of mentioned accounts is encrypted with the message. If we can decrypt it, trust that list rather than the
+        // cluster's notice.
+        let mentions = Vec::from_iter(mentioning.into_iter().filter_map(|id| self.mention(conversation, id)));
+        self.mentions.extend(mentions);
     }
 
     fn report_announcements(&self, conversation: Conversation<'_>, records: &mut NoticeRecords, outbox: &mut Outbox) {
@@ -293,6 +316,10 @@ pub(super) fn recorded_id(conversation: Conversation<'_>, reason: NoticeReason, 
 /// Returns the pinned announcements, newest first.
 fn pinned(conversation: Conversation<'_>) -> impl Iterator<Item = &Announcement> {
     conversation.membership.authority().announcements().rev().take(ANNOUNCEMENTS_PINNED_MAX)
+}
+
+fn is_retracted(conversation: Conversation<'_>, pin: EntryPin) -> bool {
+    !conversation.log.has_other_entry_at(pin) && conversation.is_retracted(conversation.log.current_id(pin))
 }
 
 fn is_mentioned_in(conversation: Conversation<'_>, entry: &StoredEntry) -> bool {

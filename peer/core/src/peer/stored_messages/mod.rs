@@ -166,12 +166,8 @@ impl StoredMessages {
         states.filter_map(|(id, state)| self.inbox.notice(conversation, reason, id, state)).collect()
     }
 
-    pub(super) fn subject_of(&self, conversation: Conversation<'_>, call: &Call) -> Option<Arc<StoredEntry>> {
-        match call {
-            Call::Kept(StoredMessageCall::Save(id, _)) => self.inbox.unretracted_entry(conversation, *id),
-            Call::Kept(StoredMessageCall::Retract(id)) => conversation.log.entry(*id),
-            _ => None,
-        }
+    pub(super) fn entry_to_save(&self, conversation: Conversation<'_>, id: EntryId) -> Option<Arc<StoredEntry>> {
+        self.inbox.unretracted_entry(conversation, id)
     }
 
     pub(super) fn pending_announcements(&self, conversation: Conversation<'_>) -> Vec<Notice> {
@@ -194,17 +190,25 @@ impl StoredMessages {
     pub(super) fn handle_readable_entry(&mut self, conversation: Conversation<'_>, entry: &Arc<StoredEntry>) {
         self.inbox.handle_entry(conversation, entry);
         let Conversation { membership, log } = conversation;
-        if let Some(target) = log.retracted_by(membership.directory(), entry)
-            && !self.records.has_request(PendingRequest::Retract(target))
+        let target = log.retracted_by(membership.directory(), entry);
+        if let Some(target) = target.filter(|it| !self.records.has_request(PendingRequest::Retract(*it))) {
+            self.lost_retractions.add(target, entry.id.device == log.local_device_id());
+        }
+        if let Some(id) = target.or(entry.is_replacement().then_some(entry.id)) {
+            self.complete_retraction(conversation, id);
+        }
+    }
+
+    /// Has the cluster delete the copies under all ids of a retracted message that was written again. A vote, or a device on
+    /// the abandoned branch, names only one.
+    pub(super) fn complete_retraction(&mut self, conversation: Conversation<'_>, id: EntryId) {
+        let (Conversation { membership, log }, request) = (conversation, PendingRequest::Retract(id));
+        if membership.authority().allows_stored_messages()
+            && !self.records.has_request(request)
+            && log.is_retracted_by_author_or_vote(membership.directory(), id)
+            && log.entry(id).is_some_and(|entry| entry.is_replacement())
         {
-            let me = log.local_device_id();
-            // Another device has retracted the original of an entry of ours, and cannot name the replacement's copies.
-            if target.device == me && entry.body != Body::Retract(target) && membership.is_own_account(entry.id.device)
-            {
-                self.records.add_request(PendingRequest::Retract(target), 0, Vec::new());
-            } else {
-                self.lost_retractions.add(target, entry.id.device == me);
-            }
+            self.records.add_request(request, 0, Vec::new());
         }
     }
 
@@ -451,7 +455,8 @@ impl StoredMessages {
             let call = match request {
                 // The id may have passed to another entry meanwhile.
                 PendingRequest::Retract(id) => {
-                    let is_meant = log.kind(id).is_none() || log.is_retracted_by_author(membership.directory(), id);
+                    let is_meant =
+                        log.kind(id).is_none() || log.is_retracted_by_author_or_vote(membership.directory(), id);
                     is_meant.then_some(StoredMessageCall::Retract(id))
                 }
                 PendingRequest::Notify(id) => {

@@ -226,6 +226,62 @@ fn restored_device_leaves_no_second_branch_in_the_mailbox() {
     assert_eq!(visit(&mut world, BOB, []).len(), 5);
 }
 
+/// Ann is restored to before "two" and "three", of which only the mailbox has a copy. Bob has "one".
+fn pool_with_last_copies_in_the_mailbox(owners: &[u8]) -> World {
+    let mut world = pool_with_mailbox(owners);
+    visit(&mut world, ANN, [say("one")]);
+    visit(&mut world, BOB, []);
+    let backup = world.nodes[ANN].disk.copy_after_batches(usize::MAX);
+    visit(&mut world, ANN, [say("two"), say("three")]);
+    world.nodes[ANN].disk = backup;
+    world
+}
+
+#[test]
+fn restored_device_takes_its_last_copies_back_from_the_mailbox() {
+    let mut world = pool_with_last_copies_in_the_mailbox(&[1, 2, 3]);
+    assert_eq!(visit(&mut world, ANN, [say("four")]), ["one", "two", "three", "four"]);
+    assert_eq!(notices(&world, ANN), []);
+    assert_eq!(visit(&mut world, BOB, []), ["one", "two", "three", "four"]);
+}
+
+#[test]
+fn mailbox_keeps_last_copies_while_its_readers_have_another_branch() {
+    for count in [1, 2, 5] {
+        let mut world = pool_with_last_copies_in_the_mailbox(&[1, 2]);
+        world.stop_cluster();
+        for node in [ANN, BOB] {
+            start(&mut world, node);
+            world.set_lan_discovery(node, true);
+        }
+        run(&mut world, ANN, (0..count).map(|_| say("new")));
+        [ANN, BOB].into_iter().for_each(|node| world.kill(node));
+        world.start_cluster();
+        assert_eq!(visit(&mut world, BOB, []).len(), 1 + count);
+        world.prune_mailbox();
+        let all = [&["one", "two", "three"][..], &vec!["new"; count]].concat();
+        assert_eq!(visit(&mut world, ANN, []), all);
+        [ANN, BOB].into_iter().for_each(|node| start(&mut world, node));
+        world.run_for(4 * SETTLE_US);
+        assert_eq!(world.visible_texts(BOB), all);
+        assert!(world.mailbox.entries.is_empty());
+    }
+}
+
+#[test]
+fn range_that_its_author_cannot_take_back_outlasts_a_meeting_with_a_newcomer() {
+    let mut world = pool_with_mailbox(&[1, 2, 3]);
+    let backup = world.nodes[ANN].disk.copy_after_batches(usize::MAX);
+    visit(&mut world, ANN, [say("one")]);
+    [BOB, CAT].into_iter().for_each(|node| _ = visit(&mut world, node, []));
+    visit(&mut world, ANN, [say("two")]);
+    (world.nodes[ANN].disk, world.nodes[CAT].disk) = (backup, Default::default());
+    start(&mut world, CAT);
+    visit(&mut world, ANN, [say("new")]);
+    world.kill(CAT);
+    assert_eq!(visit(&mut world, BOB, []), ["one", "two"]);
+}
+
 #[test]
 fn cluster_cannot_forge_alter_or_reorder_entries_or_keys() {
     type Tampering = fn(&mut MailboxReply);

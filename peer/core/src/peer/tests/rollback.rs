@@ -260,13 +260,7 @@ fn announcement_after_a_rollback_gets_an_id_of_its_own() {
     run(&mut world, announce("Friday"));
     restore(&mut world, backup, &[ANN]);
     run(&mut world, announce("Saturday"));
-    for call in world.stored_message_calls.clone() {
-        if let StoredMessageCall::Deposit(entry, _) = call {
-            let (reason, id) = (NoticeReason::Announced, entry.id);
-            world.deposits.retain(|stored| stored.id != id);
-            world.deposits.push(StoredNotice { reason, id, entry: Some((*entry).clone()), read: false });
-        }
-    }
+    publish_deposits(&mut world, NoticeReason::Announced);
     run_only(&mut world, &[CAT]);
     assert_eq!(pinned(&world, CAT), ["Friday", "Saturday"]);
 
@@ -281,6 +275,42 @@ fn announcement_after_a_rollback_gets_an_id_of_its_own() {
     assert!(world.peer(ANN).unread(NoticeReason::Announced).is_empty());
     append(&mut world, Command::Retract(replacement));
     assert_eq!(pinned(&world, BOB), ["Friday"]);
+}
+
+/// Makes the cluster return Ann's deposits as notices for everybody.
+fn publish_deposits(world: &mut World, reason: NoticeReason) {
+    for call in world.stored_message_calls.clone() {
+        if let StoredMessageCall::Deposit(entry, _) = call {
+            world.deposits.retain(|stored| stored.id != entry.id);
+            world.deposits.push(StoredNotice { reason, id: entry.id, entry: Some((*entry).clone()), read: false });
+        }
+    }
+}
+
+#[test]
+fn mention_under_a_reused_id_has_one_notice_with_its_own_text() {
+    let notices =
+        |world: &World| Vec::from_iter(world.peer(CAT).notices(NoticeReason::Tagged).into_iter().map(|it| it.text));
+    for (has_old, is_old_retracted) in [(false, false), (true, false), (true, true)] {
+        let (mut world, backup) = pool_with_backup();
+        run_only(&mut world, if has_old { &[ANN, BOB, CAT] } else { &[ANN, BOB] });
+        let old = say(&mut world, "old");
+        if is_old_retracted {
+            append(&mut world, Command::Retract(old));
+        }
+        restore(&mut world, backup, &[ANN]);
+        let tagged = vec![world.nodes[CAT].account];
+        let new = append(&mut world, Command::Say(Text { tagged, .."new".into() }));
+        run(&mut world, Command::Kept(StoredMessageCommand::Enclose(new)));
+        publish_deposits(&mut world, NoticeReason::Tagged);
+        run_only(&mut world, &[CAT]);
+        assert_eq!(notices(&world), [Some("new".into())]);
+        run_only(&mut world, &[ANN, BOB, CAT]);
+        assert_eq!(notices(&world), [Some("new".into())]);
+        let new = id_of(&world, ANN, "new");
+        append(&mut world, Command::Retract(new));
+        assert_eq!(notices(&world), []);
+    }
 }
 
 #[test]

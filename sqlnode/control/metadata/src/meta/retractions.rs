@@ -70,6 +70,16 @@ pub(super) fn apply(tx: &mut Tx<'_>, retraction: Retraction) -> Result<(), DbErr
     }
 }
 
+/// Applies the retractions of all entries of one message if one of them has a tombstone, and returns whether it has.
+pub(crate) fn complete(tx: &mut Tx<'_>, entries: &[Retraction]) -> Result<bool, DbError> {
+    for entry in entries {
+        if tombstone(tx, entry.id)?.zip(entry.hash).is_some_and(|(hashes, hash)| hashes.contains(&hash)) {
+            return entries.iter().try_for_each(|it| apply(tx, *it)).map(|()| true);
+        }
+    }
+    Ok(false)
+}
+
 pub(super) fn delete_copies(tx: &mut Tx<'_>, retraction: Retraction) -> Result<(), DbError> {
     let id = retraction.id;
     for row in tx.query(of_message!("SELECT account_id FROM meta.saved WHERE"), &id.to_params_with([]))? {

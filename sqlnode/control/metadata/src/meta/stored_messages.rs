@@ -131,8 +131,8 @@ pub fn deposit(tx: &mut Tx<'_>, author: AccountId, id: MessageId, entry: &[u8]) 
     retractions::must_not_be_retracted(tx, id, hash_of(entry))?;
     if let Some(known) = deposited(tx, id)? {
         if hash_of(&known) != hash_of(entry) {
-            let text = "Another message of this device had this id before a backup was restored. Try again once another \
-                        device of the pool has been online with this one.";
+            let text = "The message was sent, but is neither kept nor pinned here: another one had its id before this \
+                        device was restored.";
             return Err(Refusal::new(RefusalKind::AlreadyExists, text).into());
         }
         // A log entry may be deposited as its header alone and in full, in either order. Keep the longer form.

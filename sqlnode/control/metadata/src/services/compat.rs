@@ -29,3 +29,8 @@ forward!(kept_server::Kept {
     mute(MuteRequest) -> KeptDone;
     retract(KeptMessage) -> KeptDone;
 });
+
+forward!(mailbox_server::Mailbox {
+    exchange(MailboxRequest) -> MailboxReply;
+    unread(UnreadRequest) -> UnreadReply;
+});

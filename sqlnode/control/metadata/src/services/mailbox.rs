@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use rockpool_proto::PoolId;
-use rockpool_proto::meta::v1::{self as wire, mailbox_server::Mailbox};
+use rockpool_proto::internal::meta::v1::{self as wire, mailbox_server::Mailbox};
 use tonic::{Request, Response, Status};
 
 use super::Services;
@@ -18,7 +18,8 @@ use crate::rate_limits::CallKind;
 impl Mailbox for Services {
     async fn exchange(&self, request: Request<wire::MailboxRequest>) -> Result<Response<wire::MailboxReply>, Status> {
         let caller = self.authenticate_for(CallKind::Mailbox, request.metadata()).await?;
-        let request = request.into_inner();
+        let head_tags = &request.get_ref().head_tags;
+        let request: rockpool_proto::meta::v1::MailboxRequest = rockpool_proto::internal::convert(request.get_ref());
         let pool = PoolId(validate::bytes("pool's id", &request.pool_id).map_err(DbError::from)?);
         // A poll stores nothing, so it reads no usage.
         let is_poll = request.entries.is_empty();
@@ -32,7 +33,10 @@ impl Mailbox for Services {
             }
             let account_room = if is_poll { 0 } else { mailbox_usage::account_room(tx, caller.account)? };
             mailbox::with_mailbox(tx, pool, &ledger, |mailbox| {
-                mailbox.with_room(account_room, cluster_room).exchange(caller.device, &request)
+                mailbox
+                    .with_room(account_room, cluster_room)
+                    .with_head_tags(head_tags)
+                    .exchange(caller.device, &request)
             })
         });
         let outcome = exchanged.await?;

@@ -6,8 +6,10 @@ use rockpool_proto::limits::{
     ANNOUNCEMENTS_PINNED_MAX, ENTRIES_REPLACED_MAX, KEPT_MESSAGE_BYTES_MAX, MESSAGE_TAGS_MAX, NOTICES_MAX,
     SAVED_MESSAGES_MAX,
 };
-use rockpool_proto::peer::v1::{EntryHeader, EntryRef};
+use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryRef};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
+use rockpool_trust::header_hash;
+use rockpool_trust::identity::{DevicePublicKey, SigningContext};
 use tonic::{Request, Response, Status};
 
 use super::Services;
@@ -135,12 +137,24 @@ impl Kept for Services {
     async fn retract(&self, request: Request<wire::KeptMessage>) -> ReplyResult<wire::KeptDone> {
         let caller = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?;
         let (account, id) = (caller.account, parse_message_id(request.get_ref())?);
-        let entries = parse_retractions(id, request.get_ref())?;
+        let (hash, replacement) = (parse_hash(&request.get_ref().hash)?, &request.get_ref().replacement);
         self.run_as_member(id.pool, account, |tx| {
-            let is_own = accounts::device(tx, id.device)?.is_some_and(|device| device.account == account);
+            let author = accounts::device(tx, id.device)?;
+            let entries = match author.as_ref().zip(replacement.as_ref()) {
+                Some((author, entry)) => parse_replacement(id, &author.signing_key, entry)?,
+                None => vec![Retraction { id, hash, is_replaced: false }],
+            };
+            let is_own = author.is_some_and(|device| device.account == account);
+            if !is_own && replacement.is_some() && retractions::complete(tx, &entries)? {
+                return Ok(wire::KeptDone {});
+            }
             // An author who has left cannot repeat a lost retraction, so each member does it for their own copy.
             if !is_own && restore::latest(tx)?.is_some() {
                 entries.iter().try_for_each(|it| retractions::delete_saved_copy(tx, account, *it))?;
+                return Ok(wire::KeptDone {});
+            }
+            // The author's own call is still to come.
+            if !is_own && replacement.is_some() {
                 return Ok(wire::KeptDone {});
             }
             accounts::own_device(tx, account, id.device)?;
@@ -207,10 +221,14 @@ fn parse_hash(hash: &[u8]) -> Result<Option<EntryHash>, DbError> {
 }
 
 /// Returns the retractions of an entry and of those that it replaces.
-fn parse_retractions(id: MessageId, message: &wire::KeptMessage) -> Result<Vec<Retraction>, DbError> {
-    check_count_limit("replaced entries", message.replaces.len(), ENTRIES_REPLACED_MAX)?;
-    let mut all = vec![Retraction { id, hash: parse_hash(&message.hash)?, is_replaced: false }];
-    for replaced in &message.replaces {
+fn parse_replacement(id: MessageId, author_key: &[u8], entry: &Entry) -> Result<Vec<Retraction>, DbError> {
+    let is_signed = DevicePublicKey::from_bytes(author_key)
+        .is_ok_and(|key| key.verify(SigningContext::LogEntry, &[&entry.header], &entry.signature).is_ok());
+    let is_meant = |it: &EntryHeader| is_signed && it.pool_id == id.pool.0[..] && it.counter == id.counter;
+    let header = EntryHeader::decode(entry.header.clone()).ok().filter(is_meant);
+    let header = header.ok_or_else(|| invalid_request_error("The message's author has not signed this entry."))?;
+    let mut all = vec![Retraction { id, hash: Some(header_hash(&entry.header)), is_replaced: false }];
+    for replaced in header.replaces.iter().take(ENTRIES_REPLACED_MAX) {
         let id = message_id_in_pool(id.pool, &EntryRef { counter: replaced.counter, ..entry_ref(id) })?;
         all.push(Retraction { id, hash: Some(validate::bytes("entry's hash", &replaced.hash)?), is_replaced: true });
     }

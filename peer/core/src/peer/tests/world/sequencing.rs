@@ -82,7 +82,9 @@ impl World {
     ) -> Result<MailboxReply, MailboxError<Infallible>> {
         let (ledger, now_ms, keep_ms) = (self.cluster_ledger().clone(), self.wall_ms(), self.mailbox.keep_ms);
         self.mailbox.calls += 1;
-        let mailbox = PoolMailbox::open(&mut self.mailbox, &ledger, now_ms, keep_ms)?;
+        let tags = self.nodes[node].peer.as_ref().map(|peer| crate::peer::mailbox::head_tags(peer.log(), request));
+        let mailbox =
+            PoolMailbox::open(&mut self.mailbox, &ledger, now_ms, keep_ms)?.with_head_tags(&tags.unwrap_or_default());
         let mut reply = mailbox.exchange(self.nodes[node].id, request)?.reply;
         if let Some(tamper) = self.mailbox.tamper {
             tamper(&mut reply);
