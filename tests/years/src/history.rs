@@ -122,13 +122,14 @@ const ACTS: &[(Act, usize)] = &[
 const BASIC_ACTS: [Act; 3] = [Act::Talk(Talk::Say), Act::Life(Life::Visit), Act::Life(Life::DaysPass)];
 
 /// Features that share state. Most histories draw the acts of one group more often, in any order.
-const THEMES: [&str; 6] = [
+const THEMES: [&str; 7] = [
     "ReplaceDevice Outage DaysPass Say",
     "DeleteAccount Suspend Outage DaysPass Say",
     "Leave Rejoin WrongClock Say",
     "Resend Accept Replace",
     "Resend Mirror Block",
     "Send Resend Accept Mirror BackUp Restore LoseStore",
+    "Mailbox Say Close BackUp Restore LoseStore Outage",
 ];
 const THEME_WEIGHT: usize = 10;
 

@@ -17,6 +17,7 @@ pub(crate) struct Model {
     /// The device that wrote each content.
     pub(crate) writers: Vec<Device>,
     pub(crate) has_had_retention: bool,
+    pub(crate) has_mailbox: bool,
 }
 
 #[derive(Default)]
@@ -50,6 +51,8 @@ pub(crate) struct Post {
     pub(crate) is_forged: bool,
     /// The devices that have written it, or anything that changes it.
     pub(crate) touched_by: BTreeSet<Device>,
+    /// The other devices that there were when its own showed it as in the mailbox, until that is switched off.
+    pub(crate) mailed_to: BTreeSet<Device>,
     /// The people to whom it was ever shown.
     pub(crate) shown_to: BTreeSet<Person>,
 }

@@ -14,6 +14,9 @@ use crate::disk::{Content, Tree};
 use crate::model::{Model, Post, Sight, post_of};
 use crate::world::{DAY_MS, Device, KEEP_DAYS, NAMES};
 
+/// A little less than the mailbox keeps a message.
+const MAIL_DAYS: u64 = 28;
+
 impl Model {
     /// Checks rule 2, which holds at every instant, and remembers what the device has received.
     pub(crate) fn record(&mut self, device: Device, sight: &Sight) -> Result<()> {
@@ -21,6 +24,12 @@ impl Model {
         for &number in &shown {
             ensure!(self.may_read(device, &self.posts[number]), "rule 2: d{device} reads message {number}");
             self.posts[number].shown_to.insert(self.devices[device].person);
+        }
+        let mailed = sight.messages.iter().filter(|it| it.marks.delivery.as_ref().is_some_and(|it| it.in_mailbox));
+        for number in mailed.filter_map(post_of) {
+            if self.has_mailbox && self.posts[number].mailed_to.is_empty() {
+                self.posts[number].mailed_to = (0..self.devices.len()).filter(|it| *it != device).collect();
+            }
         }
         for offer in &sight.offers {
             let posts = self.posts_of(offer);
@@ -184,6 +193,26 @@ impl Model {
                 "rule 5: d{device} has not accepted {:.4}",
                 offer.id
             );
+        }
+        Ok(())
+    }
+
+    /// Checks that the messages which were marked as in the mailbox have arrived, whatever became of their authors' stores.
+    pub(crate) fn check_mail_arrived(&self, now_ms: u64, sights: &BTreeMap<Device, Sight>) -> Result<()> {
+        let is_fresh = |post: &Post| post.to.is_none() && !post.is_ended && now_ms < post.at_ms + MAIL_DAYS * DAY_MS;
+        for (number, post) in
+            self.posts.iter().enumerate().filter(|(_, it)| is_fresh(it) && sights.contains_key(&it.device))
+        {
+            for (device, sight) in sights.iter().filter(|(it, _)| post.mailed_to.contains(it)) {
+                let holder = &self.devices[*device];
+                let is_excused = holder.was_rolled_back
+                    || self.people[holder.person].was_ever_out
+                    || self.may_have_expired(*device, post);
+                ensure!(
+                    is_excused || sight.messages.iter().any(|it| post_of(it) == Some(number)),
+                    "rule 4: message {number} was in the mailbox, and has not reached d{device}"
+                );
+            }
         }
         Ok(())
     }

@@ -46,18 +46,19 @@ fn follows_group(ledger: &Ledger, device: DeviceId, record: &MailboxDeviceRecord
         && !record.wanted_epochs.contains(&LATER_EPOCHS)
 }
 
-/// Lists the keys that `caller` could store for `others`: those that they asked for, and, for a device that may not follow
-/// the MLS group, those of the held entries. The latter lets it read at its next visit, when the authors may be gone.
-pub(super) fn wanted(records: &Records, ledger: &Ledger, caller: DeviceId, others: &[DeviceId]) -> Vec<MailboxKey> {
+/// Lists the keys that `caller` could store for other devices: those that `active` ones asked for, and, for a device that may
+/// not follow the MLS group, those of the held entries. The latter lets it read at its next visit, when the authors may be gone.
+pub(super) fn wanted(records: &Records, ledger: &Ledger, caller: DeviceId, active: &[DeviceId]) -> Vec<MailboxKey> {
     let held = records.values().filter_map(|record| Some(record.chain.as_ref()?.oldest_epoch));
     let oldest = held.filter(|epoch| *epoch > 0).min().unwrap_or(u64::MAX);
     let (mut wanted, no_record) = (Vec::new(), MailboxDeviceRecord::default());
-    for device in others.iter().filter(|device| **device != caller) {
+    for device in &Vec::from_iter(ledger.admitted_devices().filter(|device| *device != caller)) {
         let record = records.get(device).unwrap_or(&no_record);
-        let mut epochs = record.wanted_epochs.clone();
+        let mut epochs = if active.contains(device) { record.wanted_epochs.clone() } else { Vec::new() };
         if !follows_group(ledger, *device, record) {
             let unasked = ledger.key_checks().range(Epoch(oldest)..).rev().map(|(epoch, _)| epoch.0);
-            epochs.extend(unasked.take(MAILBOX_KEYS_MAX).filter(|epoch| !record.wanted_epochs.contains(epoch)));
+            let unasked = Vec::from_iter(unasked.take(MAILBOX_KEYS_MAX).filter(|epoch| !epochs.contains(epoch)));
+            epochs.extend(unasked);
         }
         let is_open = |epoch: &u64| {
             *epoch != LATER_EPOCHS

@@ -51,7 +51,13 @@ impl Play<'_> {
                 self.model.devices[device].is_full = self.world.inject(device, Fault::FullHome)
             }
             Life::FillDisk => _ = self.world.inject(device, Fault::FullDownloads),
-            Life::Mailbox => _ = self.change(Change::Mailbox { by: owner, on: choice < 90 })?,
+            Life::Mailbox => {
+                let on = choice < 90;
+                if self.change(Change::Mailbox { by: owner, on })? {
+                    self.model.has_mailbox = on;
+                    self.model.posts.iter_mut().filter(|_| !on).for_each(|post| post.mailed_to.clear());
+                }
+            }
             Life::Retention => {
                 self.model.has_had_retention |= self.change(Change::Retention { by: owner, on: choice < 90 })?
             }

@@ -266,6 +266,7 @@ impl Play<'_> {
                 );
             }
             play.model.check_agreement(&play.sights)?;
+            play.model.check_mail_arrived(play.world.now_ms(), &play.sights)?;
             Vec::from_iter(play.sights.keys().copied())
                 .into_iter()
                 .try_for_each(|device| play.check_downloads_rest(device))
