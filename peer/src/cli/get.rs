@@ -284,7 +284,9 @@ async fn confirm_download(
             let (name, size) = (print::sanitize_line(&old.name), print::format_bytes(old.total_bytes));
             note!("You downloaded {name} there before: {size}, {}.", print::format_local_time(old.began_ms));
         }
-        note!("Earlier files that this offer changes or lacks go to the trash, unless you have edited them.");
+        note!(
+            "Its sender's earlier files that this offer changes or lacks go to the trash, unless you have edited them."
+        );
     } else if let [folder] = &contents.top.first[..]
         && folder.ends_with('/')
         && to.join(folder).is_dir()

@@ -123,7 +123,7 @@ const BASIC_ACTS: [Act; 3] = [Act::Talk(Talk::Say), Act::Life(Life::Visit), Act:
 
 /// Features that share state. Most histories draw the acts of one group more often, in any order.
 const THEMES: [&str; 7] = [
-    "ReplaceDevice Outage DaysPass Say",
+    "ReplaceDevice Outage DaysPass Say BackUp",
     "DeleteAccount Suspend Outage DaysPass Say",
     "Leave Rejoin WrongClock Say",
     "Resend Accept Replace",

@@ -350,7 +350,7 @@ impl MessageLog {
         let removes_entries = self.chains.get(&id.device).map_or(entry.header.first_kept > 1, |chain| {
             entry.header.first_kept > chain.first_retained_counter() || chain.abandoned_from(&entry).is_some()
         });
-        if (removes_entries && self.late.includes(id, entry.header.time.ms))
+        if (removes_entries && self.stays_late(id, entry.header.time.ms))
             || self.contradicts_its_owner(directory, &entry)
         {
             return InsertOutcome::TooLate;
@@ -554,7 +554,7 @@ impl MessageLog {
     fn cache_offer(&mut self, id: EntryId, offer: &FileOffer) {
         let of_device = EntryId { counter: 0, ..id }..=EntryId { counter: u64::MAX, ..id };
         // Late offers must not crowd out the others.
-        if self.late.includes(id, 0)
+        if self.stays_late(id, 0)
             && self.offers.range(of_device.clone()).filter(|(it, _)| !self.has_withdrawal(**it)).count()
                 >= limits::OFFERS_PER_DEVICE_MAX
         {
@@ -564,7 +564,11 @@ impl MessageLog {
         if self.offers.range(of_device.clone()).count() > CACHED_OFFERS_PER_DEVICE_MAX {
             let mut known = self.offers.range(of_device).map(|(id, _)| *id);
             let oldest = known.clone().next();
-            let gone = known.find(|id| self.has_withdrawal(*id)).or(oldest);
+            let gone = known
+                .find(|id| {
+                    self.has_withdrawal(*id) || self.withdrawn.get(id).is_some_and(|by| !self.stays_late(*by, 0))
+                })
+                .or(oldest);
             gone.and_then(|gone| self.offers.remove(&gone));
         }
     }

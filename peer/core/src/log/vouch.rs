@@ -1,9 +1,11 @@
 //! Vouching: a member names the last entry that it had from a device before that was revoked or its owner left.
 //!
 //! The highest counter wins, so a device that lacks part of the history does no harm. Entries beyond it are late
-//! (`late_entries`). A statement that is itself late does not count, since it may be a thief's.
+//! (`late_entries`), and so are those before it until the named entry has arrived: they may be of another branch. A statement
+//! that is itself late does not count, since it may be a thief's.
 
 use rockpool_proto::DeviceId;
+use rockpool_trust::EntryPin;
 
 use super::MessageLog;
 use crate::entry::{EntryId, LastEntry, StoredEntry};
@@ -16,14 +18,35 @@ impl MessageLog {
         all.filter(move |(by, _)| by.device != device && !self.is_late(**by)).map(|(by, last)| (by.device, *last))
     }
 
-    /// Returns the highest counter that is vouched for, disregarding statements about another branch.
+    /// Returns the highest counter that is vouched for on our branch.
     pub(crate) fn vouched_counter(&self, device: DeviceId) -> u64 {
         self.counter_vouched_by(device, |_| true)
     }
 
+    /// Returns whether an entry is late but has been vouched for, as when it has just arrived.
+    pub(crate) fn is_due_for_release(&self, id: EntryId) -> bool {
+        self.is_late(id) && id.counter <= self.vouched_counter(id.device)
+    }
+
+    /// Returns whether an entry with this id and date is late, and not before a vouched entry that is still to arrive.
+    pub(super) fn stays_late(&self, id: EntryId, dated_ms: u64) -> bool {
+        let is_awaited = |last: LastEntry| last.counter >= id.counter && last.counter > self.chain_length(id.device);
+        self.late.includes(id, dated_ms) && !self.vouches_for(id.device).any(|(_, last)| is_awaited(last))
+    }
+
+    /// Returns our entries in whose place a member has vouched for another. Their author is gone, and cannot merge the branches.
+    pub(crate) fn disputed_entries(&self) -> impl Iterator<Item = EntryId> {
+        let statements = self.vouched.keys().flat_map(|device| self.vouches_for(*device));
+        statements.filter_map(|(_, LastEntry { device, counter, hash })| {
+            let pin = EntryPin { device, counter, hash: hash?.0 };
+            self.has_other_entry_at(pin).then_some(pin.into())
+        })
+    }
+
     fn counter_vouched_by(&self, device: DeviceId, counts: impl Fn(DeviceId) -> bool) -> u64 {
         let fits = |last: &LastEntry| {
-            self.hash_of(EntryId { device, counter: last.counter }).is_none_or(|hash| Some(hash) == last.hash)
+            let hash = self.hash_of(EntryId { device, counter: last.counter });
+            hash.map_or(last.counter <= self.chain_length(device), |hash| Some(hash) == last.hash)
         };
         self.vouches_for(device)
             .filter(|(by, last)| counts(*by) && fits(last))

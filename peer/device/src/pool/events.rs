@@ -197,8 +197,14 @@ impl OpenPool {
             }
             Warning::Equivocation(id) => {
                 let (device, counter) = (named(id.device), id.counter);
+                let outlook = match self.machine.peer.directory().invalid_since_ms(id.device) {
+                    Some(_) => {
+                        ". It is no longer in the pool to merge the two, so members may see different messages from it"
+                    }
+                    None => "",
+                };
                 format!(
-                    "{device} wrote entry {counter} twice, with different contents. It may have been restored from a backup"
+                    "{device} wrote entry {counter} twice, with different contents. It may have been restored from a backup{outlook}"
                 )
             }
             Warning::Unfit { device, reason } => {

@@ -167,6 +167,10 @@ impl Play<'_> {
         }
         let (outsiders, members): (Vec<_>, Vec<_>) =
             (0..self.model.devices.len()).rev().partition(|it| self.model.is_out(*it));
+        // A thief may have an old copy of the home.
+        if let Some(stolen) = outsiders.iter().find(|it| self.model.devices[**it].is_revoked && choice % 4 == 3) {
+            self.roll_back(*stolen, true)?;
+        }
         // Who comes first decides who has heard what.
         match choice % 3 {
             0 => self.gather(choice)?,

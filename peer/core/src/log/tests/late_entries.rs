@@ -85,6 +85,24 @@ fn highest_vouch_that_is_not_late_decides_in_any_order() {
     }
 }
 
+#[test]
+fn vouch_for_another_branch_releases_nothing() {
+    let (mut directory, genuine) = (directory(&[3]), text_chain(1, 4));
+    directory.put(member(1, Some(9_000)));
+    let forged = signed_entry(1, 2, Some(genuine[0].hash()), 1_001, Body::Retract(genuine[0].id));
+    for last in &genuine[1..] {
+        let last = LastEntry { device: last.id.device, counter: last.id.counter, hash: Some(last.hash()) };
+        let (vouch, mut log) = (signed_entry(3, 1, None, 8_000, Body::Vouch(vec![last])), empty_log(9));
+        log.update_late_entries(&directory, true);
+        for entry in [&vouch, &genuine[0], &forged] {
+            assert!(matches!(log.insert(&directory, entry.clone(), 0), InsertOutcome::Entries(_)));
+            log.update_late_entries(&directory, true);
+        }
+        assert!(log.is_late(forged.id) && !log.is_retracted(&directory, genuine[0].id));
+        assert_eq!(log.disputed_entries().next(), (last.counter == 2).then_some(forged.id));
+    }
+}
+
 fn set_cluster_time(log: &mut MessageLog, ms: u64) {
     log.clock_doubt = ClockDoubt { cluster_ms: Some(ms), has_ledger: true, ..ClockDoubt::default() };
 }

@@ -94,6 +94,7 @@ impl Peer {
             if self.log.has_confirmed_entries() {
                 self.apply_removals();
             }
+            self.release_vouched(&entries);
             if let Some(progress) = self.mailbox.take_progress() {
                 self.delivery.handle_mailbox(progress);
             }

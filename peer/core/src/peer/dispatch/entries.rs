@@ -16,10 +16,21 @@ impl Peer {
     pub(super) fn handle_entries(&mut self, from: DeviceId, answers: Option<DeviceId>, entries: Vec<wire::Entry>) {
         let accepted =
             self.with_replication(|replication, ctx| replication.accept_entries(ctx, from, answers, entries));
+        self.release_vouched(&accepted.entries);
         accepted.entries.iter().for_each(|entry| self.handle_readable_entry(entry));
         self.mailbox.poll_soon(self.now.time);
         self.with_replication(|replication, ctx| replication.finish_entries(ctx, &accepted));
         self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &accepted.entries));
+    }
+
+    /// Applies the vouches that waited for these entries, before the user sees them.
+    pub(super) fn release_vouched(&mut self, entries: &[Arc<StoredEntry>]) {
+        if entries.iter().any(|entry| self.log.is_due_for_release(entry.id)) {
+            self.apply_removals();
+        }
+        if entries.iter().any(|entry| entry.kind == Kind::Vouch || self.log.is_late(entry.id)) {
+            self.replication.warn_of_disputes(&self.log, &mut self.outbox);
+        }
     }
 
     /// Handles our entries that have become durable: shows them, answers their commands, and pushes them to linked

@@ -21,6 +21,7 @@ use self::missed::{MissedContext, MissedMessages};
 use self::unknown_authors::UnknownAuthors;
 use super::sender::Sender;
 use crate::api::event::Warning;
+use crate::api::outbox::Outbox;
 use crate::common::local_device::LocalDevice;
 use crate::common::record::View;
 use crate::common::time::Time;
@@ -304,6 +305,13 @@ impl Replication {
             let mut targets = ctx.sender.links.push_targets();
             targets.retain(|device| onward.contains(device));
             self.sync.push_entries(&targets, &entries, ctx.log.local_device_id());
+        }
+    }
+
+    /// Warns of the forks that only a member's vouch reveals, because both branches are equally long or ours is longer.
+    pub(super) fn warn_of_disputes(&mut self, log: &MessageLog, outbox: &mut Outbox) {
+        for id in log.disputed_entries().filter(|id| self.warned.insert((id.device, ChainProblem::Forked))) {
+            outbox.warn(Warning::Equivocation(id));
         }
     }
 
