@@ -159,6 +159,8 @@ pub(crate) struct TransactionBlock {
     chain: bool,
     /// True during a query of several statements, whose implicit transaction allows locks, cursors and `SET LOCAL`.
     pub(crate) in_script: bool,
+    /// Whether the statement is a simple query's only one.
+    pub(crate) is_single: bool,
     notices: Vec<Notice>,
     /// The full form of the notices of RAISE, by their positions in `notices`.
     pub(crate) raised: BTreeMap<usize, Arc<rockpool_sql::RaisedNotice>>,
@@ -192,6 +194,7 @@ impl TransactionBlock {
             modes_fixed: false,
             chain: false,
             in_script: false,
+            is_single: true,
             notices: Vec::new(),
             raised: BTreeMap::new(),
             info: SessionInfo::new(user, database),
@@ -207,6 +210,14 @@ impl TransactionBlock {
     pub(crate) fn plan_statement(&mut self, kind: &StatementKind) -> Result<Step, SqlError> {
         use StatementKind as Kind;
         self.reject_if_aborted(kind)?;
+        let changes_settings = matches!(
+            kind,
+            Kind::Set { local: false, .. } | Kind::Reset(_) | Kind::SetTransaction { session: true, .. }
+        );
+        // A later failure in the same message or pipeline undoes the change.
+        if changes_settings && !self.is_single {
+            self.enter_transaction();
+        }
         match kind {
             Kind::Begin { start, read_only, deferrable, isolation } => {
                 let step = self.begin(*start, *read_only, *deferrable)?;
@@ -611,7 +622,7 @@ impl TransactionBlock {
         self.info.settings = self.settings.exported();
         self.publish_modes();
         self.info.search_path = self.settings.listed_schemas();
-        if self.phase == TransactionStatus::Idle {
+        if self.phase == TransactionStatus::Idle || (self.phase == TransactionStatus::Implicit && !self.modes_fixed) {
             self.apply_default_modes();
         }
     }

@@ -200,7 +200,8 @@ pub(super) fn setting_name(name: &ObjectName) -> Result<String> {
 /// Returns the text of a literal or identifier, for setting values and passwords.
 fn literal_or_ident_text(expr: &Expr) -> Result<String> {
     match expr {
-        Expr::Identifier(ident) => Ok(case_fold_ident(ident)),
+        Expr::Identifier(ident) if ident.quote_style.is_none() => Ok(ident.value.to_ascii_lowercase()),
+        Expr::Identifier(ident) => Ok(ident.value.clone()),
         Expr::Value(value) => match &value.value {
             Literal::Number(digits, _) => Ok(digits.clone()),
             Literal::Boolean(truth) => Ok(if *truth { "on" } else { "off" }.to_string()),
@@ -214,14 +215,21 @@ fn literal_or_ident_text(expr: &Expr) -> Result<String> {
     }
 }
 
-pub(super) fn parse_setting_value(values: &[Expr]) -> Result<SetValue> {
+pub(super) fn parse_setting_value(name: &str, values: &[Expr]) -> Result<SetValue> {
     if let [Expr::Identifier(ident)] = values
         && ident.quote_style.is_none()
         && ident.value.eq_ignore_ascii_case("default")
     {
         return Ok(SetValue::Default);
     }
-    Ok(SetValue::Values(values.iter().map(literal_or_ident_text).collect::<Result<_>>()?))
+    let text = |value: &Expr| match value {
+        // These name objects, whose names are folded beyond ASCII too.
+        Expr::Identifier(ident) if matches!(name, "search_path" | "role" | "session_authorization") => {
+            Ok(case_fold_ident(ident))
+        }
+        other => literal_or_ident_text(other),
+    };
+    Ok(SetValue::Values(values.iter().map(text).collect::<Result<_>>()?))
 }
 
 /// Converts the interval in `SET TIME ZONE INTERVAL '+02:00' HOUR TO MINUTE` to a time zone name.
@@ -273,7 +281,7 @@ fn classify_set_statement(set: &ast::Set) -> Result<StatementKind> {
     Ok(match set {
         ast::Set::SingleAssignment { scope, variable, values, .. } => StatementKind::Set {
             name: setting_name(variable)?,
-            value: parse_setting_value(values)?,
+            value: parse_setting_value(&setting_name(variable)?, values)?,
             local: matches!(scope, Some(ast::ContextModifier::Local)),
         },
         ast::Set::SetTimeZone { local, value } => {
@@ -282,7 +290,7 @@ fn classify_set_statement(set: &ast::Set) -> Result<StatementKind> {
                     SetValue::Default
                 }
                 Expr::Interval(interval) => SetValue::Values(vec![zone_of_interval(interval)?]),
-                value => parse_setting_value(std::slice::from_ref(value))?,
+                value => parse_setting_value("timezone", std::slice::from_ref(value))?,
             };
             StatementKind::Set { name: "timezone".to_string(), value, local: *local }
         }

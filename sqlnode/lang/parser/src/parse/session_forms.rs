@@ -68,6 +68,7 @@ fn parse_assignment(parser: &mut Parser<'_>) -> Parsed<RoleSetting> {
         return parser.expected_ref("TO", parser.peek_token_ref());
     }
     let values = parser.parse_comma_separated(Parser::parse_expr)?;
-    let setting = setting_name(&name).and_then(|name| Ok(RoleSetting::Set(name, parse_setting_value(&values)?)));
+    let setting = setting_name(&name)
+        .and_then(|name| parse_setting_value(&name, &values).map(|value| RoleSetting::Set(name, value)));
     setting.map_err(|error| ParserError::ParserError(error.message.clone()))
 }

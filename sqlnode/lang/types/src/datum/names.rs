@@ -35,7 +35,7 @@ pub fn split_name_list(text: &str) -> Vec<String> {
     });
     let name = |item: &str| match item.strip_prefix('"') {
         Some(quoted) => quoted.strip_suffix('"').unwrap_or(quoted).replace("\"\"", "\""),
-        None => item.to_ascii_lowercase(),
+        None => item.to_lowercase(),
     };
     let names =
         items.map(|item| name(item.trim())).map(|name| name[..name.floor_char_boundary(NAME_BYTES_MAX)].to_owned());

@@ -66,7 +66,7 @@ impl SqlSession {
         self.info().limits.check_cancel()?;
         self.emit_statement_start();
         let extended = executed.is_some();
-        self.block.in_script = !extended && !self.single;
+        (self.block.in_script, self.block.is_single) = (!extended && !self.single, !extended && self.single);
         let fresh = match self.block.transaction_status() {
             TransactionStatus::Idle => extended || self.single,
             TransactionStatus::Implicit => extended && !self.executed,
