@@ -74,6 +74,19 @@ fn call_error(address: &str, status: &Status) -> StartError {
     }
 }
 
+fn announce_error(address: &str, status: &Status) -> StartError {
+    match status.code() {
+        // `NotFound` means that this node was removed, but is still served because it remains in the Raft group.
+        Code::NotFound => StartError::Undecided(REMOVED_BUT_VOTING.to_owned()),
+        Code::PermissionDenied => StartError::Removed(status.message().to_owned()),
+        // That member has failed, which is no reason for this node to stop.
+        Code::Internal | Code::DataLoss | Code::ResourceExhausted | Code::Aborted => {
+            StartError::Undecided(format!("{address} answers: {}", status.message()))
+        }
+        _ => call_error(address, status),
+    }
+}
+
 impl NodeClient {
     /// Creates a client that connects lazily, on its first call.
     pub fn new(address: &str, tls: &NodeTls) -> Result<NodeClient, StartError> {
@@ -106,12 +119,7 @@ impl NodeClient {
             versions: Some(versions_to_wire(VersionRange::KNOWN)),
         };
         let reply = MembershipClient::new(self.channel.clone()).announce(request).await;
-        let reply = reply.map_err(|status| match status.code() {
-            // `NotFound` means that this node was removed, but is still served because it remains in the Raft group.
-            Code::NotFound => StartError::Undecided(REMOVED_BUT_VOTING.to_owned()),
-            Code::PermissionDenied => StartError::Removed(status.message().to_owned()),
-            _ => call_error(&self.address, &status),
-        })?;
+        let reply = reply.map_err(|status| announce_error(&self.address, &status))?;
         let reply = reply.into_inner();
         Ok(MemberList { revision: reply.revision, nodes: reply.nodes.into_iter().map(Addresses::from).collect() })
     }
@@ -240,4 +248,17 @@ pub async fn join_with_keyring(
         return Err(StartError::Foreign("the node's certificate authority does not match the token".to_owned()));
     }
     Ok((joined, keyring))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_of_its_announcement_stops_a_node() {
+        let failure = Status::from(rockpool_database::database::DbError::Fatal("a bad block".into()));
+        assert!(matches!(announce_error("n2:7400", &failure), StartError::Undecided(_)));
+        let refusal = Status::failed_precondition("another cluster");
+        assert!(matches!(announce_error("n2:7400", &refusal), StartError::Refused(_)));
+    }
 }
