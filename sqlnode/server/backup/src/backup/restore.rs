@@ -62,22 +62,24 @@ pub async fn restore(
     let filled = async {
         let database = Database::new(engine.clone(), Caches::default(), Arc::new(SystemEnvironment));
         let fingerprint = load_store(&engine, point, progress).await?;
+        // An unreadable timeline must not prevent the restore. The node then doubts its clock.
+        let trusted_ms = database.timeline().map_or(0, |timeline| timeline.last_trusted_ms(point.timestamp));
         let reset = reset_tables(&database, identity, &keyring, root_password.as_deref().map(String::as_str));
         let fresh_password = reset.await.map_err(restore_failed_error)?;
         // The commits of the restore are partial states that the database never had, so nobody may read them.
         engine.forget_history().await.map_err(restore_failed_error)?;
-        Ok::<_, StartError>((fingerprint, fresh_password))
+        Ok::<_, StartError>((fingerprint, fresh_password, trusted_ms))
     };
     let filled = filled.await;
     engine.shutdown().await;
-    let (fingerprint, fresh_password) = filled?;
+    let (fingerprint, fresh_password, trusted_ms) = filled?;
 
     keyring.write(data)?;
     if let Some(password) = fresh_password.as_ref().or(root_password.as_ref()) {
         write_pgpass(data, password)?;
     }
     // The backup is the new node's past, against which it judges this host's clock.
-    let past = serde_json::json!(ClockRecord::trusted_at(point.timeline.time_of(point.timestamp)));
+    let past = serde_json::json!(ClockRecord::trusted_at(trusted_ms));
     write_atomically(&data.join(ClockRecord::FILE), past.to_string().as_bytes(), 0o600)?;
     folder.end_restore(&IdentityRecord { identity, store: StoreState::Opened })?;
     Ok(RestoreOutcome { identity, fingerprint, new_authority, new_password: fresh_password.is_some() })

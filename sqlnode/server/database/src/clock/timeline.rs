@@ -85,6 +85,13 @@ impl Timeline {
         period.map_or(timestamp.wall_ms(), |period| period.shown_ms(period.time_of(timestamp)))
     }
 
+    /// Returns the latest time up to a commit at which the cluster did not doubt its clock, or 0 if it always did.
+    pub fn last_trusted_ms(&self, timestamp: Timestamp) -> u64 {
+        let trusted =
+            self.spans().into_iter().rfind(|span| span.period.after <= timestamp.0 && !span.period.is_doubted);
+        trusted.map_or(0, |span| span.period.shown_ms(span.period.time_of(timestamp).min(span.end_ms)))
+    }
+
     /// Returns the timestamp that includes exactly the commits up to the end of a millisecond, or `None` if a wrong
     /// clock has made that unknown.
     pub fn resolve(&self, wall_ms: u64) -> Option<Timestamp> {

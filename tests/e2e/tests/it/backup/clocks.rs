@@ -85,7 +85,13 @@ async fn a_restored_node_doubts_a_clock_that_is_far_from_its_backup() -> Result<
     let (root, (mut node, _)) = (folder.path(), start_scheduled(folder.path(), "--full-every 1h")?);
     wait_for_increments(&node)?;
     stop_node(&mut node)?;
-    for (name, days, is_doubted) in [("now", 0, false), ("ahead", 40, true)] {
+    for (name, days, is_doubted) in [("now", 0, false), ("ahead", 40, true), ("doubted", 40, true)] {
+        if name == "doubted" {
+            start_ahead(root, &mut node, days)?;
+            node.wait_ready()?;
+            wait_for_increments(&node)?;
+            stop_node(&mut node)?;
+        }
         expect(root, &format!("restore --from to --data {name}"), 0, "new cluster")?;
         let mut restored = Node::new(&root.join(name))?;
         start_ahead(root, &mut restored, days)?;
