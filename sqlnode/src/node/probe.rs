@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use super::maintenance::{apply_member_list, is_in_group, record_announced_address};
 use super::{NodeContext, NodeState, stateless};
+use rockpool_cluster::cluster::NodeClient;
 
 /// A node counts as ready only if it can begin a transaction within this time.
 const READY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -160,6 +161,13 @@ impl Probe for NodeProbe {
 impl LocalNode for NodeProbe {
     fn identity(&self) -> Identity {
         self.identity
+    }
+
+    fn member_clients(&self) -> Vec<(NodeId, NodeClient)> {
+        let own = NodeClient::new(&self.table.own().grpc, &self.table.tls()).ok().map(|it| (self.identity.node_id, it));
+        let others =
+            self.known_members().into_iter().map(|member| member.node_id).filter(|it| *it != self.identity.node_id);
+        own.into_iter().chain(others.filter_map(|node| Some((node, self.table.client(node)?)))).collect()
     }
 
     async fn report(&self) -> NodeReport {

@@ -142,7 +142,8 @@ async fn check_destination(nodes: &KnownNodes, destination: &str) -> Result<Stri
             Err(error) => untested += &format!("The access of {id} to the destination is not tested: {error}\n"),
         }
     }
-    check_shared(&tested, destination).await.map(|()| untested)
+    let shared = check_shared(&tested, destination).await;
+    shared.map(|()| untested).map_err(|error| StartError::Refused(format!("{error}. The schedule is unchanged")))
 }
 
 fn describe_schedule(schedule: &wire::BackupSchedule) -> String {

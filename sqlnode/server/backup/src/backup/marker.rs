@@ -1,5 +1,7 @@
 //! Tests that all nodes see the same destination: one writes a marker file, and the others seek it.
 
+use std::time::Duration;
+
 use futures::future::join_all;
 use rockpool_cluster::cluster::NodeClient;
 use rockpool_cluster::error::StartError;
@@ -8,9 +10,12 @@ use rockpool_proto::NodeId;
 use rockpool_proto::operations::v1::MarkerRequest;
 use rockpool_proto::operations::v1::marker_request::Step;
 use rockpool_proto::operations::v1::operations_client::OperationsClient;
+use tokio::time::timeout;
 
 use super::schedule::Schedule;
 use super::storage::Storage;
+
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Performs a node's step, and returns whether the marker exists afterwards.
 pub async fn run_marker_step(request: &MarkerRequest) -> Result<bool, StartError> {
@@ -32,8 +37,8 @@ pub async fn check_shared(nodes: &[(NodeId, NodeClient)], destination: &str) -> 
     let id = u64::from_le_bytes(environment.random());
     let call = async |node: &NodeClient, step: Step| {
         let request = MarkerRequest { destination: destination.to_owned(), id, step: step.into() };
-        let reply = OperationsClient::new(node.clone().into_channel()).marker(request).await;
-        reply.ok().map(|reply| reply.get_ref().exists)
+        let mut client = OperationsClient::new(node.clone().into_channel());
+        timeout(STEP_TIMEOUT, client.marker(request)).await.ok()?.ok().map(|reply| reply.get_ref().exists)
     };
     for (writer, client) in nodes {
         if call(client, Step::Write).await.is_none() {
@@ -43,8 +48,7 @@ pub async fn check_shared(nodes: &[(NodeId, NodeClient)], destination: &str) -> 
         call(client, Step::Delete).await;
         let Some(((other, _), _)) = nodes.iter().zip(seen).find(|(_, seen)| *seen == Some(false)) else { break };
         return Err(StartError::Refused(format!(
-            "{other} does not see what {writer} writes to {destination}, so the schedule is unchanged. Use a folder \
-             that all nodes share, or a bucket"
+            "{other} does not see what {writer} writes to {destination}. Use a folder that all nodes share, or a bucket"
         )));
     }
     Ok(())

@@ -50,6 +50,12 @@ pub trait LocalNode: Send + Sync + 'static {
     /// Returns the last known members. Works without a majority.
     fn known_members(&self) -> Vec<Addresses>;
 
+    /// Returns a client for each known member, this node included.
+    #[doc(hidden)]
+    fn member_clients(&self) -> Vec<(NodeId, NodeClient)> {
+        Vec::new()
+    }
+
     /// Starts a scrub (a check of this node's data against the other replicas), or polls the scrub numbered `pass`.
     /// After a short wait, returns its progress and whether it has ended.
     async fn scrub(&self, pass: Option<u64>) -> Result<(ScrubReport, bool), String>;

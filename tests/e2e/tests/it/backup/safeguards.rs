@@ -78,7 +78,7 @@ async fn an_unreadable_row_is_not_taken_for_a_missing_one() -> Result<()> {
 }
 
 #[test]
-fn a_folder_that_the_nodes_do_not_share_is_refused() -> Result<()> {
+fn a_folder_that_the_nodes_do_not_share_is_refused_or_reported() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (root, mut cluster) = (folder.path(), Cluster::start(folder.path(), 2)?);
     // The destination is a path that depends on each node's working directory.
@@ -93,5 +93,16 @@ fn a_folder_that_the_nodes_do_not_share_is_refused() -> Result<()> {
     let schedule = "backup schedule --data node1 --unencrypted --to /proc/self/cwd/backups";
     expect(root, schedule, 3, "n2 does not see what n1 writes")?;
     assert!(list(&root.join("node1.disk/backups"))?.is_empty());
+
+    let mount = root.join("node2.disk/backups");
+    let _ = fs::remove_dir(&mount);
+    std::os::unix::fs::symlink(root.join("node1.disk/backups"), &mount)?;
+    expect(root, &format!("{schedule} --every 1s --full-every 2s --keep 1h"), 0, "")?;
+    wait_for_metric(&cluster.nodes[0], "backup_schedule_failing", |failing| failing == 0.0)?;
+    fs::remove_file(&mount)?;
+    fs::create_dir(&mount)?;
+    for node in &cluster.nodes {
+        wait_for_metric(node, "backup_schedule_failing", |failing| failing == 1.0)?;
+    }
     Ok(())
 }

@@ -24,6 +24,7 @@ use crate::backup::incremental::{ClusterFacts, IncrementId, IncrementWriter, LOG
 use crate::backup::inventory::{FullBackup, Inventory};
 use crate::backup::keys::BackupKeys;
 use crate::backup::manifest::Summary;
+use crate::backup::marker::check_shared;
 use crate::backup::records;
 use crate::backup::storage::Storage;
 
@@ -170,8 +171,17 @@ impl Jobs {
         // A destination that forbids deletion must not stop the backups.
         let deleted = self.delete_expired(&storage, &all).await;
         self.record_outcome("deletion of expired backups", deleted.as_ref().err(), Timestamp::ZERO).await;
+        self.check_folder_is_shared().await;
         let last_full = last_full.filter(|full| full.round > self.schedule.set_in_round);
         Ok(Survey { continue_after, last_full_ms: last_full.map(|full| taken_at_us(full).unsigned_abs() / 1_000) })
+    }
+
+    /// A node that has lost its mount would back up to its own disk. The backups go on, since that is better than none.
+    async fn check_folder_is_shared(&self) {
+        let (nodes, destination) = (self.node.node.member_clients(), &self.schedule.destination);
+        let is_due = nodes.len() > 1 && !destination.starts_with("s3://");
+        let error = if is_due { check_shared(&nodes, destination).await.err() } else { None };
+        self.record_outcome("check of the destination", error.as_ref(), Timestamp::ZERO).await;
     }
 
     async fn delete_expired(&self, storage: &Storage, inventory: &Inventory) -> Result<(), StartError> {
