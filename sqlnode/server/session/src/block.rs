@@ -123,6 +123,8 @@ pub struct Notice {
 
 /// Estimated memory per savepoint, in the session and the store together.
 const SAVEPOINT_MEMORY_BYTES: usize = 512;
+const DEFAULT_MODES: [&str; 3] =
+    ["default_transaction_isolation", "default_transaction_read_only", "default_transaction_deferrable"];
 
 #[derive(Debug)]
 struct NamedSavepoint {
@@ -210,12 +212,8 @@ impl TransactionBlock {
     pub(crate) fn plan_statement(&mut self, kind: &StatementKind) -> Result<Step, SqlError> {
         use StatementKind as Kind;
         self.reject_if_aborted(kind)?;
-        let changes_settings = matches!(
-            kind,
-            Kind::Set { local: false, .. } | Kind::Reset(_) | Kind::SetTransaction { session: true, .. }
-        );
-        // A later failure in the same message or pipeline undoes the change.
-        if changes_settings && !self.is_single {
+        // A message or pipeline is one transaction, whose failure undoes these, and whose modes they set.
+        if matches!(kind, Kind::Set { .. } | Kind::Reset(_) | Kind::SetTransaction { .. }) && !self.is_single {
             self.enter_transaction();
         }
         match kind {
@@ -235,7 +233,12 @@ impl TransactionBlock {
                 self.enter_transaction();
                 Ok(Step::Query)
             }
-            Kind::Set { name, value, local } => self.set_setting(name, value, *local),
+            Kind::Set { name, value, local } => {
+                if *local && !name.starts_with("transaction_") {
+                    self.warn_outside_block("SET LOCAL");
+                }
+                self.set_setting(name, value, *local)
+            }
             Kind::SetTransaction { read_only, deferrable, session, isolation } => {
                 self.apply_isolation_clause(*isolation, *session)?;
                 self.set_transaction(*read_only, *deferrable, *session)
@@ -515,12 +518,7 @@ impl TransactionBlock {
             self.set_isolation(value)?;
             return self.set_transaction(None, None, false);
         }
-        if local && self.in_script {
-            self.enter_transaction();
-        }
         if local && self.phase == TransactionStatus::Idle {
-            self.notices
-                .push(warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks"));
             return Ok(Step::Done("SET"));
         }
         self.change_settings(|settings| match name {
@@ -542,15 +540,20 @@ impl TransactionBlock {
                 let mut given = modes.into_iter().filter_map(|(name, on)| Some((name, on?)));
                 given.try_for_each(|(name, on)| settings.set(name, &SetValue::Values(vec![format_bool(on)]), false))
             })?;
-        } else if self.in_block() {
-            self.change_modes(read_only, deferrable)?;
         } else {
-            self.notices.push(warning(
-                SqlState::NO_ACTIVE_SQL_TRANSACTION,
-                "SET TRANSACTION can only be used in transaction blocks",
-            ));
+            self.warn_outside_block("SET TRANSACTION");
+            if self.phase != TransactionStatus::Idle {
+                self.change_modes(read_only, deferrable)?;
+            }
         }
         Ok(Step::Done("SET"))
+    }
+
+    fn warn_outside_block(&mut self, command: &str) {
+        if !self.in_block() && !self.in_script {
+            let message = format!("{command} can only be used in transaction blocks");
+            self.notices.push(warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, &message));
+        }
     }
 
     fn show_setting(&self, name: &str) -> Result<String, SqlError> {
@@ -616,13 +619,15 @@ impl TransactionBlock {
         if settings == self.settings {
             return;
         }
+        let is_new_default = |name: &&str| settings.get(name) != self.settings.get(name);
+        let has_new_modes = !self.modes_fixed && DEFAULT_MODES.iter().any(is_new_default);
         self.apply_roles(&mut settings);
         self.settings_version += 1;
         self.settings = settings;
         self.info.settings = self.settings.exported();
         self.publish_modes();
         self.info.search_path = self.settings.listed_schemas();
-        if self.phase == TransactionStatus::Idle || (self.phase == TransactionStatus::Implicit && !self.modes_fixed) {
+        if self.phase == TransactionStatus::Idle || (self.phase == TransactionStatus::Implicit && has_new_modes) {
             self.apply_default_modes();
         }
     }

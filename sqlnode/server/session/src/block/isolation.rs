@@ -3,7 +3,7 @@
 
 use rockpool_sql::{Isolation, SetValue, SqlError, SqlState};
 
-use super::TransactionBlock;
+use super::{TransactionBlock, TransactionStatus};
 
 pub(super) const ISOLATION_SETTING: &str = "transaction_isolation";
 const DEFAULT_ISOLATION_SETTING: &str = "default_transaction_isolation";
@@ -54,7 +54,7 @@ impl TransactionBlock {
             let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
-        if self.in_block() {
+        if self.phase != TransactionStatus::Idle {
             self.store_isolation(reads_committed);
         }
         Ok(())
