@@ -87,8 +87,9 @@ impl Timeline {
 
     /// Returns the latest time up to a commit at which the cluster did not doubt its clock, or 0 if it always did.
     pub fn last_trusted_ms(&self, timestamp: Timestamp) -> u64 {
-        let trusted =
-            self.spans().into_iter().rfind(|span| span.period.after <= timestamp.0 && !span.period.is_doubted);
+        // The period before the first record was never judged. A restore begins one, under whatever clock its host had.
+        let mut spans = self.spans().into_iter().filter(|span| span.period.start_ms > 0 || self.past.is_empty());
+        let trusted = spans.rfind(|span| span.period.after <= timestamp.0 && !span.period.is_doubted);
         trusted.map_or(0, |span| span.period.shown_ms(span.period.time_of(timestamp).min(span.end_ms)))
     }
 

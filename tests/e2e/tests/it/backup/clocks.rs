@@ -98,7 +98,16 @@ async fn a_restored_node_doubts_a_clock_that_is_far_from_its_backup() -> Result<
         restored.wait_ready()?;
         let doctor = run(root, &format!("doctor --data {name}"))?.1;
         assert_eq!(doctor.contains("ahead of the last time that it trusted"), is_doubted, "{doctor}");
+        if name == "doubted" {
+            execute(&restored, "CREATE TABLE notes ()").await?;
+            expect(root, "backup --data doubted --to second", 0, "")?;
+        }
     }
+    expect(root, "restore --from second --data twice", 0, "new cluster")?;
+    let mut restored = Node::new(&root.join("twice"))?;
+    start_ahead(root, &mut restored, 40)?;
+    restored.wait_ready()?;
+    wait_for_metric(&restored, "clock_doubted", |doubted| doubted == 1.0)?;
     Ok(())
 }
 
