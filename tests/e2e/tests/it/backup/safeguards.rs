@@ -1,7 +1,7 @@
 //! Backups end up to date, and their status tells the truth.
 
 use super::query_text;
-use super::scheduled::{execute, full_backups, restart, wait_for_metric};
+use super::scheduled::{execute, full_backups, restart, start_scheduled, wait_for_metric};
 use super::support::{DEADLINE, expect, list, run, start_node, stop_node, wait_for_status};
 use anyhow::Result;
 use rockpool_e2e::{Cluster, Node, Process, sql, wait_until};
@@ -75,6 +75,17 @@ async fn an_unreadable_row_is_not_taken_for_a_missing_one() -> Result<()> {
         expect(root, "doctor --data node", 1, &format!("the row {row} of system.cluster can't be read"))?;
     }
     wait_for_metric(&node, "backup_schedule_failing", |failing| failing == 1.0)
+}
+
+#[test]
+fn a_destination_that_has_lost_all_backups_is_reported_until_it_is_set_again() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, (node, _)) = (folder.path(), start_scheduled(folder.path(), "--full-every 1h")?);
+    fs::rename(root.join("to"), root.join("unmounted"))?;
+    wait_for_status(&node, "the cause", |it| it["errors"].to_string().contains("without the earlier backups"))?;
+    wait_for_metric(&node, "backup_schedule_failing", |failing| failing == 1.0)?;
+    expect(root, &format!("backup schedule --data node --unencrypted --to {}", root.join("to").display()), 0, "")?;
+    wait_for_metric(&node, "backup_schedule_failing", |failing| failing == 0.0)
 }
 
 #[test]

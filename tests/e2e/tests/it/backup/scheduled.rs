@@ -119,6 +119,10 @@ fn failing_destination_shows_in_status_and_metrics_and_an_emptied_one_gets_a_ful
     expect(root, "backup schedule --data node --to relative --unencrypted", 2, "absolute path")?;
 
     fs::remove_file(&cluster)?;
+    wait_until("a new full backup", DEADLINE, || full_backups(&cluster).ok()?.pop())?;
+    expect(root, "backup status --data node", 4, "without the earlier backups")?;
+    let again = format!("backup schedule --data node --to {} --unencrypted --every 1s", root.join("to").display());
+    expect(root, &again, 0, "are scheduled")?;
     wait_until_backed_up(&node)?;
     wait_for_metric(&node, "backup_schedule_failing", |failing| failing == 0.0)?;
     expect(root, "backup schedule --data node --off", 0, "No backups are scheduled")?;

@@ -34,6 +34,9 @@ const CONCURRENT_DELETIONS: usize = 8;
 const FULL_DISK_ADVICE: &str = ". The node's disk is full, and dropped data is freed only once it is backed up, or after \
     `rockpool-node backup schedule --off`";
 
+const EMPTIED_DESTINATION: &str = "it was found without the earlier backups, so new ones were begun. Check that its disk is \
+    mounted, then run `rockpool-node backup schedule` again";
+
 /// The parts of a running node that backups use.
 #[derive(Clone)]
 pub struct BackupNode {
@@ -148,6 +151,9 @@ impl Jobs {
         let all = Inventory::read(&storage).await?;
         let highest_round = all.highest_round();
         let status = self.update_status(|status| {
+            if highest_round == 0 && status.restorable_until > 0 {
+                status.errors.insert("destination".to_owned(), EMPTIED_DESTINATION.to_owned());
+            }
             if highest_round > status.round {
                 status.round = highest_round + 1;
                 status.first_round = status.round;
@@ -176,10 +182,14 @@ impl Jobs {
         Ok(Survey { continue_after, last_full_ms: last_full.map(|full| taken_at_us(full).unsigned_abs() / 1_000) })
     }
 
+    fn is_to_folder(&self) -> bool {
+        !self.schedule.destination.starts_with("s3://")
+    }
+
     /// A node that has lost its mount would back up to its own disk. The backups go on, since that is better than none.
     async fn check_folder_is_shared(&self) {
         let (nodes, destination) = (self.node.node.member_clients(), &self.schedule.destination);
-        let is_due = nodes.len() > 1 && !destination.starts_with("s3://");
+        let is_due = nodes.len() > 1 && self.is_to_folder();
         let error = if is_due { check_shared(&nodes, destination).await.err() } else { None };
         self.record_outcome("check of the destination", error.as_ref(), Timestamp::ZERO).await;
     }
@@ -270,6 +280,9 @@ impl Jobs {
         // From here on, the schedule's status holds the safe point, and only for a limited time.
         let _full_hold = self.full_hold.lock().take_if(|(timestamp, ..)| *timestamp <= after);
         let (storage, recipients) = self.open_destination()?;
+        if self.is_to_folder() && !block_in_place(|| storage.path().is_dir()) {
+            return Err(StartError::Unfinished(format!("{} is gone. Is its disk mounted?", storage.path().display())));
+        }
         let (round, until, facts) =
             self.begin_round(is_last).await.map(|(round, it, facts)| (round, it.read_timestamp(), facts))?;
         let mut changes = self.node.engine.changes(after, until).map_err(store_error)?;
