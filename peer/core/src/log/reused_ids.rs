@@ -125,6 +125,18 @@ impl MessageLog {
         ids
     }
 
+    /// Returns the id that an offer of `root` has now; `None` if other content has taken its id, and it is not back yet.
+    #[doc(hidden)]
+    pub fn current_offer_id(&self, id: EntryId, root: Root) -> Option<EntryId> {
+        let has_root = |id: &EntryId| self.offer(*id).map(|offer| offer.manifest_root == root);
+        let moved = || self.replacements(id).find(|it| has_root(it) == Some(true));
+        match has_root(&id) {
+            Some(true) => Some(id),
+            Some(false) => moved(),
+            None => moved().or(Some(id)),
+        }
+    }
+
     /// Returns the entries after `id` in which its device has offered `root`, open or not.
     #[doc(hidden)]
     pub fn later_offers_of(&self, id: EntryId, root: Root) -> impl Iterator<Item = EntryId> {

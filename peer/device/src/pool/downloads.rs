@@ -590,7 +590,17 @@ impl Downloads {
                     }
                     return Some(action);
                 }
-                ManagerOutput::Command(Some(token), command) => _ = self.commands.insert(open.ask(command), token),
+                ManagerOutput::Command(Some(token), mut command) => {
+                    if let Command::Get { offer, .. } = &mut command {
+                        // Counter 0 names nothing, so that no other content is fetched in its place.
+                        *offer = open
+                            .peer()
+                            .log()
+                            .current_offer_id(*offer, token.root)
+                            .unwrap_or(EntryId { counter: 0, ..*offer });
+                    }
+                    self.commands.insert(open.ask(command), token);
+                }
                 ManagerOutput::Command(None, command) => open.submit(command, Caller::nobody()),
                 ManagerOutput::Peer(input) => open.input(input),
                 ManagerOutput::Answer(request, answer) => {
