@@ -51,7 +51,7 @@ pub(crate) struct Post {
     pub(crate) is_forged: bool,
     /// The devices that have written it, or anything that changes it.
     pub(crate) touched_by: BTreeSet<Device>,
-    /// The other devices that there were when its own showed it as in the mailbox, until that is switched off.
+    /// The devices that the mailbox owed it to when its own showed it as held there, until that is switched off.
     pub(crate) mailed_to: BTreeSet<Device>,
     /// The people to whom it was ever shown.
     pub(crate) shown_to: BTreeSet<Person>,
@@ -72,6 +72,10 @@ pub(crate) struct Holder {
     pub(crate) id: String,
     pub(crate) person: Person,
     pub(crate) is_revoked: bool,
+    /// Whether the pool's ledger lists it: it has joined the pool, or written there.
+    pub(crate) is_admitted: bool,
+    /// When it had the pool open first and last.
+    pub(crate) open_ms: Option<(u64, u64)>,
     pub(crate) was_rolled_back: bool,
     /// Whether it may show what it has failed to store.
     pub(crate) is_full: bool,

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Result, ensure};
 
 use crate::disk::{Content, Tree};
-use crate::model::{Model, Post, Sight, post_of};
+use crate::model::{Holder, Model, Post, Sight, post_of};
 use crate::world::{DAY_MS, Device, KEEP_DAYS, NAMES};
 
 /// A little less than the mailbox keeps a message.
@@ -19,7 +19,10 @@ const MAIL_DAYS: u64 = 28;
 
 impl Model {
     /// Checks rule 2, which holds at every instant, and remembers what the device has received.
-    pub(crate) fn record(&mut self, device: Device, sight: &Sight) -> Result<()> {
+    pub(crate) fn record(&mut self, now_ms: u64, device: Device, sight: &Sight) -> Result<()> {
+        let holder = &mut self.devices[device];
+        holder.open_ms = Some((holder.open_ms.map_or(now_ms, |(first_ms, _)| first_ms), now_ms));
+        holder.is_admitted |= sight.messages.iter().any(|it| it.from.device_id == holder.id);
         let mut shown = BTreeSet::from_iter(sight.messages.iter().filter_map(post_of));
         for &number in &shown {
             ensure!(self.may_read(device, &self.posts[number]), "rule 2: d{device} reads message {number}");
@@ -28,7 +31,13 @@ impl Model {
         let mailed = sight.messages.iter().filter(|it| it.marks.delivery.as_ref().is_some_and(|it| it.in_mailbox));
         for number in mailed.filter_map(post_of) {
             if self.has_mailbox && self.posts[number].mailed_to.is_empty() {
-                self.posts[number].mailed_to = (0..self.devices.len()).filter(|it| *it != device).collect();
+                // What expired during a long absence leaves a gap, which only the author can fill.
+                let is_old = |ms: u64| ms + MAIL_DAYS * DAY_MS < now_ms;
+                let has_past = self.devices[device].open_ms.is_some_and(|(first_ms, _)| is_old(first_ms));
+                let is_owed =
+                    |it: &Holder| it.is_admitted && !(has_past && it.open_ms.is_none_or(|(_, ms)| is_old(ms)));
+                let owed = (0..self.devices.len()).filter(|it| *it != device && is_owed(&self.devices[*it]));
+                self.posts[number].mailed_to = owed.collect();
             }
         }
         for offer in &sight.offers {

@@ -100,6 +100,7 @@ impl Play<'_> {
             if sponsor.is_some() { Change::AddDevice { person, new, sponsor } } else { Change::SignUp(person, new) }
         })?;
         self.model.people[person].slots[slot] = new;
+        new.iter().for_each(|new| self.model.devices[*new].is_admitted = sponsor.is_none());
         if let Some(device) = new.filter(|_| sponsor.is_none() && person > 0) {
             anyhow::ensure!(
                 self.change(Change::Join { inviter: self.owner()?, device })?,

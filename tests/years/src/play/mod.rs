@@ -162,7 +162,7 @@ impl Play<'_> {
                 let was_mirrored = std::fs::read_to_string(about).is_ok_and(|it| it.contains("/home/mirror/"));
                 self.model.devices[device].mirrored.extend(was_mirrored.then_some(content));
             }
-            self.model.record(device, &sight)?;
+            self.model.record(self.world.now_ms(), device, &sight)?;
             self.sights.insert(device, sight);
             return Ok(true);
         }
@@ -278,8 +278,9 @@ impl Play<'_> {
         for download in &downloads {
             ensure!(
                 download.state != DownloadState::Running,
-                "rule 5: d{device} shows {} as running for ever",
-                download.name
+                "rule 5: d{device} shows {} ({:.4}) as running for ever",
+                download.name,
+                download.offer
             );
         }
         let home = self.folder(device).join("home");
