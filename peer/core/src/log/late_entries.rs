@@ -29,13 +29,15 @@ struct Cutoff {
     counter: u64,
     /// The part that rests on no vouch received without the cluster, whose author may turn out to be revoked. Only this is stored.
     confirmed: u64,
+    /// A further part that is trusted until a vouched entry arrives, and settles it. It is not stored.
+    presumed: u64,
     /// Entries dated up to this time are trusted too. `None` for a revoked device, whose thief could backdate them.
     left_ms: Option<u64>,
 }
 
 impl Cutoff {
     fn excludes(self, counter: u64, dated_ms: u64) -> bool {
-        counter > self.counter && self.left_ms.is_none_or(|left_ms| dated_ms > left_ms)
+        counter > self.counter.max(self.presumed) && self.left_ms.is_none_or(|left_ms| dated_ms > left_ms)
     }
 }
 
@@ -43,8 +45,10 @@ impl Cutoff {
 pub(super) struct LateEntries {
     cutoffs: BTreeMap<DeviceId, Cutoff>,
     pub(super) arrivals: Arrivals,
-    /// Stored entries that the mailbox has confirmed, and whose effects are not applied yet.
-    mailed: Vec<EntryId>,
+    /// Stored entries that the mailbox or a witness has confirmed, and whose effects are not applied yet.
+    confirmed: Vec<EntryId>,
+    /// For each chain, the last entry from a neighbour that has it up to a vouched entry.
+    presumed: BTreeMap<DeviceId, u64>,
     revision: u64,
 }
 
@@ -54,8 +58,12 @@ impl LateEntries {
         let mut late = LateEntries { arrivals: Arrivals::load(view), ..LateEntries::default() };
         view.scan(Table::Kept, CUTOFF_PREFIX, &mut |key, value| {
             let Some(device) = key.strip_prefix(CUTOFF_PREFIX) else { return false };
-            let cutoff =
-                number(value).map(|counter| Cutoff { counter, confirmed: counter, left_ms: number(&value[8..]) });
+            let cutoff = number(value).map(|counter| Cutoff {
+                counter,
+                confirmed: counter,
+                presumed: 0,
+                left_ms: number(&value[8..]),
+            });
             late.cutoffs.extend(DeviceId::try_from(device).ok().zip(cutoff));
             true
         });
@@ -103,7 +111,9 @@ impl MessageLog {
             let chain = self.chains.get(&device)?;
             let counter = cutoff.confirmed.min(chain.last_counter());
             let dated_ms = chain.summary_at(counter)?.time.ms;
-            Cutoff { counter: 0, ..*cutoff }.excludes(counter, dated_ms).then_some(EntryId { device, counter })
+            Cutoff { counter: 0, presumed: 0, ..*cutoff }
+                .excludes(counter, dated_ms)
+                .then_some(EntryId { device, counter })
         })
     }
 
@@ -131,13 +141,44 @@ impl MessageLog {
             && directory.device(device).is_some_and(|author| entry.verify(&author.key).is_ok())
         {
             self.store_cutoff(device, Some(Cutoff { counter, confirmed: counter, ..cutoff }));
-            self.late.mailed.extend(self.contains(entry).then_some(entry.id));
+            self.late.confirmed.extend(self.contains(entry).then_some(entry.id));
         }
     }
 
-    /// Returns whether the mailbox has confirmed late entries since the last [`MessageLog::update_late_entries`].
+    /// Judges a late entry that a neighbour has just sent. `has` is how much of its chain that neighbour claims.
+    pub(crate) fn weigh_late_entry(&mut self, id: EntryId, from: DeviceId, has: u64) {
+        let Some(cutoff) = self.late.cutoffs.get(&id.device).copied().filter(|_| self.is_late(id)) else { return };
+        if self.stated_by(from, id.device) >= id.counter {
+            self.late.confirmed.extend(
+                (self.last_trusted_counter(id.device) + 1..=id.counter).map(|counter| EntryId { counter, ..id }),
+            );
+            self.store_cutoff(id.device, Some(Cutoff { counter: id.counter, ..cutoff }));
+        } else if self.awaited_vouch(id.device).is_some_and(|counter| counter <= has) {
+            self.late.presumed.insert(id.device, id.counter);
+        }
+    }
+
+    /// Returns whether [`MessageLog::update_late_entries`] is due after entries have arrived.
+    pub(crate) fn has_presumed_entries(&self) -> bool {
+        !self.late.presumed.is_empty()
+    }
+
+    pub(super) fn has_departed(&self, device: DeviceId) -> bool {
+        self.late.cutoffs.contains_key(&device)
+    }
+
+    /// Returns the late entries, by author, that precede a statement by `witness`, and so may be on its branch too.
+    pub(super) fn late_ranges_vouched_by(&self, witness: DeviceId) -> impl Iterator<Item = (DeviceId, u64, u64)> {
+        self.late.cutoffs.keys().filter_map(move |&device| {
+            let last = self.stated_by(witness, device).min(self.chain_length(device));
+            self.is_late(EntryId { device, counter: last })
+                .then(|| (device, self.last_trusted_counter(device) + 1, last))
+        })
+    }
+
+    /// Returns whether the mailbox or a witness has confirmed late entries since the last [`MessageLog::update_late_entries`].
     pub(crate) fn has_confirmed_entries(&self) -> bool {
-        !self.late.mailed.is_empty()
+        !self.late.confirmed.is_empty()
     }
 
     /// Returns the chain heads to report to the mailbox. They leave out late entries, so that it confirms those that it holds.
@@ -160,7 +201,7 @@ impl MessageLog {
         };
         // After a departure the first round counts no vouches, or two thieves could keep each other trusted.
         let mut counts_vouches = !devices.iter().any(has_just_departed);
-        let (mut released, mut has_changed) = (std::mem::take(&mut self.late.mailed), true);
+        let (mut released, mut has_changed) = (std::mem::take(&mut self.late.confirmed), true);
         for device in BTreeSet::from_iter(released.iter().map(|id| id.device)) {
             self.reapply_entries_of(directory, device);
         }
@@ -172,6 +213,10 @@ impl MessageLog {
                     true => Cutoff { counter: it.counter.max(self.vouched_counter(device)), ..it },
                     false => Cutoff { counter: it.confirmed, ..it },
                 });
+                let is_open =
+                    counts_vouches && self.awaited_vouch(device).is_some() && self.forked_at(device).is_none();
+                let presumed = self.late.presumed.get(&device).copied().filter(|_| is_open).unwrap_or(0);
+                let cutoff = cutoff.map(|it| Cutoff { presumed, ..it });
                 if cutoff == self.late.cutoffs.get(&device).copied() {
                     continue;
                 }
@@ -186,6 +231,7 @@ impl MessageLog {
             }
             has_changed |= !std::mem::replace(&mut counts_vouches, true);
         }
+        self.late.presumed.retain(|device, _| self.late.cutoffs.get(device).is_some_and(|it| it.presumed > 0));
         self.late.arrivals.set_detached(!is_attached).into_iter().for_each(|record| self.put_record(record));
         if is_attached {
             for (device, cutoff) in self.late.cutoffs.clone().into_iter().filter(|(_, it)| it.confirmed < it.counter) {
@@ -211,7 +257,7 @@ impl MessageLog {
         let in_time =
             self.late.arrivals.first_after(device, since_ms).map_or(u64::MAX, |first| first.saturating_sub(1));
         let counter = self.last_trusted_counter(device).min(in_time);
-        Some(Cutoff { counter, confirmed: counter, left_ms })
+        Some(Cutoff { counter, confirmed: counter, presumed: 0, left_ms })
     }
 
     fn last_trusted_counter(&self, device: DeviceId) -> u64 {

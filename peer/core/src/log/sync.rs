@@ -49,6 +49,8 @@ struct NeighbourState {
     has: BTreeMap<DeviceId, u64>,
     /// Per author, the counter up to which this neighbour was asked for missing bodies.
     asked_bodies: BTreeMap<DeviceId, u64>,
+    /// Per author, the first late entry that this neighbour was last asked to confirm.
+    asked_late: BTreeMap<DeviceId, u64>,
     send_heads_at: Time,
     /// Whether the neighbour has sent its chain heads.
     compared: bool,
@@ -134,6 +136,11 @@ impl LogSync {
         self.neighbours.values().filter_map(|neighbour| neighbour.has.get(&author)).copied().max().unwrap_or(0)
     }
 
+    /// Returns how much of an author's chain a neighbour claims to have.
+    pub(crate) fn claimed_by(&self, neighbour: DeviceId, author: DeviceId) -> u64 {
+        self.neighbours.get(&neighbour).and_then(|it| it.has.get(&author)).copied().unwrap_or(0)
+    }
+
     /// Returns whether a neighbour has sent its chain heads, and no entries are on their way.
     pub(crate) fn has_caught_up(&self) -> bool {
         self.has_received_any_heads() && self.asked.is_empty()
@@ -196,6 +203,7 @@ impl LogSync {
         let neighbour = NeighbourState {
             has: BTreeMap::new(),
             asked_bodies: BTreeMap::new(),
+            asked_late: BTreeMap::new(),
             send_heads_at: now.after(SEND_HEADS_EVERY),
             compared: false,
             own_chain: OwnChainCheck::new(now),
@@ -434,7 +442,10 @@ impl LogSync {
         let lacking = |(author, has): (&DeviceId, &u64)| (*has > log.chain_length(*author)).then_some(*author);
         let authors: BTreeSet<DeviceId> =
             self.neighbours.values().flat_map(|neighbour| neighbour.has.iter().filter_map(lacking)).collect();
-        for author in authors {
+        // Departed devices come last: their entries would show as late until the vouches in other chains arrive.
+        let (departed, present): (Vec<_>, Vec<_>) = authors.into_iter().partition(|it| log.has_departed(*it));
+        let has_present = present.iter().any(|it| !self.rate_limited.contains_key(it) && log.forked_at(*it).is_none());
+        for author in present.into_iter().chain(departed.into_iter().filter(|_| !has_present)) {
             if self.asked.contains_key(&author) || self.rate_limited.contains_key(&author) {
                 continue;
             }
@@ -457,7 +468,26 @@ impl LogSync {
             self.frames.push_back((device, frame));
         }
         self.request_missing_bodies(now, log, &mut free_slots);
+        self.request_confirmations(now, log, &mut free_slots);
         self.request_comparisons(now, log, &free_slots);
+    }
+
+    /// Requests our late entries from a neighbour that has vouched for another branch. Those that it has too are timely.
+    fn request_confirmations(&mut self, now: Time, log: &MessageLog, free_slots: &mut BTreeMap<DeviceId, usize>) {
+        for (&from, neighbour) in &mut self.neighbours {
+            for (device, first_counter, last) in log.late_ranges_vouched_by(from) {
+                if free_slots[&from] == 0
+                    || self.asked.contains_key(&device)
+                    || neighbour.asked_late.insert(device, first_counter) == Some(first_counter)
+                {
+                    continue;
+                }
+                free_slots.entry(from).and_modify(|free_slots| *free_slots -= 1);
+                let (until, last_counter) = (now.after(REPLY_TIMEOUT), last.min(first_counter + ENTRIES_PER_REQUEST));
+                self.asked.insert(device, PendingRequest { from, until, purpose: Purpose::Comparison });
+                self.frames.push_back((from, Frame::EntriesRequest { device, first_counter, last_counter }));
+            }
+        }
     }
 
     /// Plans to compare these authors' chains with a neighbour's copies.

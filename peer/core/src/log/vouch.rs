@@ -1,8 +1,10 @@
 //! Vouching: a member names the last entry that it had from a device before that was revoked or its owner left.
 //!
 //! The highest counter wins, so a device that lacks part of the history does no harm. Entries beyond it are late
-//! (`late_entries`), and so are those before it until the named entry has arrived: they may be of another branch. A statement
-//! that is itself late does not count, since it may be a thief's.
+//! (`late_entries`). A statement that is itself late does not count, since it may be a thief's.
+//!
+//! A thief can write another branch, so a statement proves nothing of other entries until the named one has arrived. Before
+//! that, an entry is trusted if the witness itself sends it, and presumed timely if its sender claims the named one too.
 
 use rockpool_proto::DeviceId;
 use rockpool_trust::EntryPin;
@@ -26,6 +28,16 @@ impl MessageLog {
     /// Returns whether an entry is late but has been vouched for, as when it has just arrived.
     pub(crate) fn is_due_for_release(&self, id: EntryId) -> bool {
         self.is_late(id) && id.counter <= self.vouched_counter(id.device)
+    }
+
+    /// Returns the highest counter of a device that one witness has vouched for, on any branch.
+    pub(super) fn stated_by(&self, witness: DeviceId, device: DeviceId) -> u64 {
+        self.vouches_for(device).filter(|(by, _)| *by == witness).map(|(_, last)| last.counter).max().unwrap_or(0)
+    }
+
+    /// Returns the counter of the first vouched entry that is still to arrive.
+    pub(super) fn awaited_vouch(&self, device: DeviceId) -> Option<u64> {
+        self.vouches_for(device).map(|(_, last)| last.counter).filter(|it| *it > self.chain_length(device)).min()
     }
 
     /// Returns whether an entry with this id and date is late, and not before a vouched entry that is still to arrive.

@@ -91,9 +91,6 @@ impl Peer {
         if let Some(reply) = self.with_mailbox(|mailbox, ctx| mailbox.accept_reply(ctx, id, result)) {
             self.apply_commit_effects();
             let entries = self.with_mailbox(|mailbox, ctx| mailbox.finish_call(ctx, reply));
-            if self.log.has_confirmed_entries() {
-                self.apply_removals();
-            }
             self.release_vouched(&entries);
             if let Some(progress) = self.mailbox.take_progress() {
                 self.delivery.handle_mailbox(progress);

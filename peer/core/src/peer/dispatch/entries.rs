@@ -25,7 +25,8 @@ impl Peer {
 
     /// Applies the vouches that waited for these entries, before the user sees them.
     pub(super) fn release_vouched(&mut self, entries: &[Arc<StoredEntry>]) {
-        if entries.iter().any(|entry| self.log.is_due_for_release(entry.id)) {
+        let is_named = entries.iter().any(|entry| self.log.is_due_for_release(entry.id));
+        if is_named || self.log.has_confirmed_entries() || self.log.has_presumed_entries() {
             self.apply_removals();
         }
         if entries.iter().any(|entry| entry.kind == Kind::Vouch || self.log.is_late(entry.id)) {

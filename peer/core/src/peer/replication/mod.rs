@@ -346,9 +346,12 @@ impl Replication {
             return ControlFlow::Continue(());
         }
         let own = (id.device == ctx.log.local_device_id()).then(|| entry.clone());
-        let is_replacement = !entry.replaces.is_empty();
+        let (is_replacement, pin) = (entry.is_replacement(), entry.pin());
         let outcome = ctx.log.insert(ctx.directory, entry, ctx.sender.now.wall_ms);
         ctx.log.record_answer(from, id);
+        if ctx.log.find_pinned(pin) == Some(id) {
+            ctx.log.weigh_late_entry(id, from, self.sync.claimed_by(from, id.device));
+        }
         match outcome {
             InsertOutcome::Entries(entries) => {
                 ctx.sender.reports.reset_violations(from, Misbehaviour::BadSignature);

@@ -86,6 +86,70 @@ fn member_that_holds_later_genuine_entries_raises_the_mark() {
     world.run_until(120 * SECOND_US, |world| mark(world) == 1 && all_show_same_texts(world, 1));
 }
 
+/// Revokes the first device at the cluster, and starts exactly these others.
+fn revoke_and_run(world: &mut World, owner: &Member, nodes: &[usize]) {
+    world.running_nodes().into_iter().for_each(|node| world.kill(node));
+    for node in nodes {
+        world.nodes[*node].seed += 8;
+        world.start(*node);
+        world.deliver_input(*node, Input::MemberChanged(owner.clone()));
+    }
+}
+
+#[test]
+fn entries_that_a_thiefs_branch_shares_with_a_witnesss_are_not_late() {
+    for genuine_count in [1, 3] {
+        let mut world = ledger_world(45, &[1, 2, 3]);
+        world.kill(2);
+        world.send_text(0, "common");
+        world.run_for(SECOND_US);
+        let backup = world.nodes[0].disk.copy_after_batches(usize::MAX);
+        (0..genuine_count).for_each(|_| world.send_text(0, "genuine"));
+        let owner = revoke_in_cluster(&mut world, 0);
+        revoke_and_run(&mut world, &owner, &[1]);
+        world.run_for(60 * SECOND_US);
+        world.kill(1);
+
+        world.nodes[0].disk = backup;
+        [0, 2].into_iter().for_each(|node| world.start(node));
+        world.run_for(20 * SECOND_US);
+        world.send_text(0, "forged");
+        world.run_until(60 * SECOND_US, |world| world.visible_texts(2).len() == 2);
+        world.kill(0);
+        world.deliver_input(2, Input::MemberChanged(owner.clone()));
+        let late = |world: &World| {
+            [1, 2].map(|counter| world.peer(2).log().is_late(EntryId { device: world.nodes[0].id, counter }))
+        };
+        assert_eq!(late(&world), [true, true]);
+        world.start(1);
+        world.deliver_input(1, Input::MemberChanged(owner));
+        world.run_for(60 * SECOND_US);
+        assert_eq!(late(&world), [false, true]);
+    }
+}
+
+#[test]
+fn long_history_of_a_revoked_device_reaches_a_newcomer_without_a_mark() {
+    let mut world = ledger_world(46, &[1, 2, 3, 4]);
+    world.kill(3);
+    for _ in 0..30 {
+        (0..50).for_each(|_| world.send_text(0, "old"));
+        world.run_for(SECOND_US);
+    }
+    let (owner, device) = (revoke_in_cluster(&mut world, 0), world.nodes[0].id);
+    // The second has nothing to add to the first one's vouch.
+    for nodes in [&[1][..], &[1, 2]] {
+        revoke_and_run(&mut world, &owner, nodes);
+        world.run_for(60 * SECOND_US);
+    }
+    revoke_and_run(&mut world, &owner, &[2, 3]);
+    world.run_until(120 * SECOND_US, |world| {
+        let log = world.peer(3).log();
+        assert!(!log.is_late(EntryId { device, counter: log.chain_length(device) }));
+        log.chain_length(device) == 1_500
+    });
+}
+
 #[test]
 fn own_device_signs_a_revocation_that_only_the_cluster_lists() {
     let mut world = ledger_world(42, &[1, 1, 2]);
