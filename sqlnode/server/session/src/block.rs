@@ -619,6 +619,7 @@ impl TransactionBlock {
         if settings == self.settings {
             return;
         }
+        settings.keep_custom_names(&self.settings);
         let is_new_default = |name: &&str| settings.get(name) != self.settings.get(name);
         let has_new_modes = !self.modes_fixed && DEFAULT_MODES.iter().any(is_new_default);
         self.apply_roles(&mut settings);

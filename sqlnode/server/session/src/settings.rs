@@ -380,6 +380,15 @@ impl Settings {
         }
     }
 
+    /// Keeps the custom settings of an earlier state defined, and empty, as PostgreSQL does for the rest of the session.
+    pub(crate) fn keep_custom_names(&mut self, earlier: &Settings) {
+        for name in [&earlier.initial, &earlier.session, &earlier.local].into_iter().flat_map(|values| values.keys()) {
+            if name.contains('.') && self.get(name).is_none() && self.initial.len() < SETTING_OVERRIDES_MAX {
+                Arc::make_mut(&mut self.initial).insert(name.clone(), String::new());
+            }
+        }
+    }
+
     /// Discards the `SET LOCAL` values at the end of a transaction.
     pub fn end_local(&mut self) {
         if !self.local.is_empty() {

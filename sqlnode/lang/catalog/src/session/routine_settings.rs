@@ -11,6 +11,12 @@ pub trait SettingRules: std::fmt::Debug + Send + Sync {
     /// Fails unless `SET` accepts the value.
     fn check(&self, name: &str, value: &str) -> Result<()>;
 
+    /// Returns a valid value as `SHOW` prints it.
+    #[doc(hidden)]
+    fn canonical_value(&self, _name: &str, _value: &str) -> Option<String> {
+        None
+    }
+
     /// Returns the value after `RESET`.
     fn default_value(&self, name: &str) -> Result<String>;
 }
@@ -28,6 +34,18 @@ impl SessionInfo {
             (Some(rules), None) => rules.default_value(name),
             (None, None) => Err(SqlError::unsupported("RESET without a client's session")),
         }
+    }
+
+    /// Returns a new value as `SHOW` would print it, or unchanged if it is invalid.
+    #[doc(hidden)]
+    pub fn shown_setting(&self, name: &str, value: &str) -> String {
+        let rules = || lock_session_state(&self.state).routines.setting_rules.clone();
+        let shown = match name {
+            "datestyle" => self.settings.get(name).and_then(|current| date_style_setting(value, current, current)),
+            _ if name == "search_path" || name.contains('.') => None,
+            _ => rules().and_then(|rules| rules.canonical_value(name, value)),
+        };
+        shown.unwrap_or_else(|| value.to_owned())
     }
 
     /// Returns true under `session_replication_role = replica`.
@@ -60,7 +78,7 @@ impl SessionInfo {
                 self.search_path = rockpool_types::split_name_list(value);
                 value.to_owned()
             }
-            _ => value.to_owned(),
+            _ => self.shown_setting(name, value),
         };
         self.settings.insert(name.to_owned(), value);
         Ok(())

@@ -34,7 +34,8 @@ pub(super) fn eval_checked_cast(
     env: Env<'_>,
     ctx: &Context<'_>,
 ) -> Result<Value> {
-    let value = cast(&eval(expr, env, ctx)?, &expr.ty(), to, how, &ctx.eval)?.bounded()?;
+    let value = eval(expr, env, ctx)?;
+    let value = ctx.with_current_settings(|eval| cast(&value, &expr.ty(), to, how, eval))?.bounded()?;
     check_domains(&value, to, ctx).map(|()| value)
 }
 

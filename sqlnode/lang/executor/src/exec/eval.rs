@@ -150,7 +150,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         }
         Expr::Cast { expr, to, context, position } => {
             let value = deeper(|| eval(expr, env, ctx))?;
-            rockpool_types::cast(&value, &expr.ty(), to, *context, &ctx.eval)
+            ctx.with_current_settings(|eval| rockpool_types::cast(&value, &expr.ty(), to, *context, eval))
                 .map_err(|error| match expr.as_ref() {
                     Expr::Constant(..) => error.at(position.get()),
                     _ => error,
@@ -264,7 +264,7 @@ fn eval_let(operand: &Expr, steps: &[Expr], env: Env<'_>, ctx: &Context<'_>) -> 
                 let mut arguments = deeper(|| eval_all(args, inner, ctx))?;
                 // This leaves the earlier value unshared.
                 drop(elements);
-                function.call_in_place(&mut arguments, &ctx.eval)?
+                ctx.with_current_settings(|eval| function.call_in_place(&mut arguments, eval))?
             }
             other => eval(other, inner, ctx)?,
         };
@@ -276,7 +276,8 @@ fn eval_let(operand: &Expr, steps: &[Expr], env: Env<'_>, ctx: &Context<'_>) -> 
 fn eval_call(function: &ResolvedFunction, args: &[Expr], env: Env<'_>, ctx: &Context<'_>) -> Result<Value> {
     let mut values = [Value::Null, Value::Null];
     if args.len() > values.len() {
-        return function.call(&eval_all(args, env, ctx)?, &ctx.eval);
+        let values = eval_all(args, env, ctx)?;
+        return ctx.with_current_settings(|eval| function.call(&values, eval));
     }
     ctx.runtime.with_temporaries(|| {
         for (value, arg) in values.iter_mut().zip(args) {
@@ -285,7 +286,7 @@ fn eval_call(function: &ResolvedFunction, args: &[Expr], env: Env<'_>, ctx: &Con
         }
         Ok::<_, SqlError>(())
     })?;
-    function.call(&values[..args.len()], &ctx.eval)
+    ctx.with_current_settings(|eval| function.call(&values[..args.len()], eval))
 }
 
 fn unresolved_slot_error() -> SqlError {

@@ -90,7 +90,7 @@ fn call_variadic(function: &ResolvedFunction, fixed: &[Value], rest: &Value, ctx
     let mut function = function.clone();
     let element = function.arguments.last().cloned().unwrap_or(Type::Text);
     function.arguments.resize(args.len(), element);
-    function.call(&args, &ctx.eval)
+    ctx.with_current_settings(|eval| function.call(&args, eval))
 }
 
 /// Returns the most frequent value, and the first one among equally frequent values.

@@ -123,7 +123,7 @@ fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Cont
                 return Err(rockpool_types::SqlError::unsupported("pg_stats with AS OF SYSTEM TIME"));
             }
             ctx.runtime.mark_catalog_dependency();
-            Ok(Box::new(table.read(ctx.runtime.catalog, &ctx.eval)?.into_iter().map(Ok)))
+            Ok(Box::new(ctx.with_current_settings(|eval| table.read(ctx.runtime.catalog, eval))?.into_iter().map(Ok)))
         }
         Plan::Functions { functions, ordinality } => {
             operators::open_table_functions(functions, ordinality.is_some(), frame, ctx)

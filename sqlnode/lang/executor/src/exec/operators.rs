@@ -158,8 +158,10 @@ pub(super) fn open_table_functions<'a>(
     for call in functions {
         let args = eval_all(&call.args, Env::new(&[], frame), ctx)?;
         let rows: Box<dyn Iterator<Item = Result<Value>>> = match call.function.kind {
-            rockpool_types::func::FunctionKind::Set => call.function.rows(&args, &ctx.eval)?,
-            _ => Box::new(std::iter::once(call.function.call(&args, &ctx.eval))),
+            rockpool_types::func::FunctionKind::Set => {
+                ctx.with_current_settings(|eval| call.function.rows(&args, eval))?
+            }
+            _ => Box::new(std::iter::once(ctx.with_current_settings(|eval| call.function.call(&args, eval)))),
         };
         sources.push(rows);
     }

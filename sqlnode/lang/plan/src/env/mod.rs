@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   runtime       session, parameters, time, randomness, memory
+//!   settings      the settings that functions read and change
 //!   names         lookups between names and OIDs
 //!   params        parameters that are decoded when the statement runs
 //!   roles         the checks of SET ROLE
@@ -23,6 +24,7 @@ mod routine_host;
 mod routine_text;
 mod row_table;
 mod runtime;
+mod settings;
 mod sizes;
 
 pub use definition::Definitions;

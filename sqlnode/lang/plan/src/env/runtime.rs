@@ -9,16 +9,12 @@ use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use rockpool_catalog::Catalog;
 use rockpool_catalog::sequences::{SequenceRequest, SequenceValues};
-use rockpool_catalog::session::{MemoryReservation, Row, SessionInfo, lock_session_state};
-use rockpool_types::{
-    EvalContext, IntervalStyle, Random, Result, Settings, SqlError, SqlState, Store, UNIX_OFFSET_MICROS, Value,
-};
+use rockpool_catalog::session::{MemoryReservation, Row, SessionInfo};
+use rockpool_types::{EvalContext, IntervalStyle, Random, Result, Store, UNIX_OFFSET_MICROS, Value};
 
 use super::names::{NameResolver, interval_style};
+use super::settings::SessionSettings;
 
-/// Maximum number of settings that one statement may change.
-const CHANGED_SETTINGS_MAX: usize = 256;
-const SETTING_BYTES_MAX: usize = 8 << 10;
 /// Granularity with which a statement reserves memory from its session's budget.
 const RESERVATION_STEP_BYTES: usize = 256 << 10;
 
@@ -38,7 +34,7 @@ pub struct Runtime<'a> {
     /// The OIDs of the tables that the statement changes, if it calls `nextval`.
     pub changed_tables: RefCell<Vec<u32>>,
     pub(super) names: NameResolver<'a>,
-    settings: SessionSettings<'a>,
+    pub(super) settings: SessionSettings<'a>,
     random: SeededRng,
     used_bytes: Cell<usize>,
     /// Memory reserved from the session's budget. It covers the peak usage and is released when the statement ends.
@@ -84,60 +80,11 @@ pub struct Runtime<'a> {
     root: Option<&'a Runtime<'a>>,
 }
 
-struct SessionSettings<'a> {
-    session: &'a SessionInfo,
-}
-
 struct SeededRng(RefCell<ChaCha12Rng>);
 
 impl Random for SeededRng {
     fn fill(&self, bytes: &mut [u8]) {
         self.0.borrow_mut().fill_bytes(bytes);
-    }
-}
-
-impl Settings for SessionSettings<'_> {
-    fn notify(&self, channel: &str, payload: &str) -> Result<()> {
-        self.session.notify(channel, payload)
-    }
-
-    fn temporary_schema(&self) -> Option<String> {
-        self.session.temporary_schema()
-    }
-
-    fn random_state(&self) -> Option<[u64; 2]> {
-        lock_session_state(&self.session.state).random_state
-    }
-
-    fn set_random_state(&self, state: [u64; 2]) -> Result<()> {
-        lock_session_state(&self.session.state).random_state = Some(state);
-        Ok(())
-    }
-
-    fn channels(&self) -> Vec<String> {
-        Vec::from_iter(self.session.channels())
-    }
-
-    fn get(&self, name: &str) -> Option<String> {
-        self.session.settings.get(name).cloned()
-    }
-
-    fn all(&self) -> Vec<(String, String)> {
-        self.session.settings.iter().map(|(name, value)| (name.clone(), value.clone())).collect()
-    }
-
-    fn set(&self, name: &str, value: &str, local: bool) -> Result<String> {
-        let mut state = lock_session_state(&self.session.state);
-        // A later value for a setting replaces an earlier one.
-        state.changed_settings.retain(|(known, _, until_end)| known != name || *until_end != local);
-        if value.len() > SETTING_BYTES_MAX || state.changed_settings.len() >= CHANGED_SETTINGS_MAX {
-            let message = format!(
-                "a statement may set at most {CHANGED_SETTINGS_MAX} settings of {SETTING_BYTES_MAX} bytes each"
-            );
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-        }
-        state.changed_settings.push((name.to_string(), value.to_string(), local));
-        Ok(value.to_string())
     }
 }
 
@@ -162,7 +109,7 @@ impl<'a> Runtime<'a> {
                 catalog_dependency: Cell::new(false),
             },
             root: None,
-            settings: SessionSettings { session },
+            settings: SessionSettings::new(session),
             random: SeededRng(RefCell::new(ChaCha12Rng::from_seed(session.random_seed))),
             used_bytes: Cell::new(0),
             reserved: RefCell::default(),
@@ -192,6 +139,7 @@ impl<'a> Runtime<'a> {
     /// Lets the statement call routines. Each `number` selects another sequence of random numbers.
     pub fn with_routines(mut self, host: &'a dyn super::RoutineHost, root: &'a Runtime<'a>, number: u64) -> Self {
         self.random.0.get_mut().set_stream(number);
+        self.settings.expect_changes();
         (self.names.host, self.root) = (Some(host), Some(root));
         self
     }

@@ -28,6 +28,11 @@ impl SettingRules for Settings {
         self.clone().set(name, &SetValue::Values(vec![value.to_owned()]), false)
     }
 
+    fn canonical_value(&self, name: &str, value: &str) -> Option<String> {
+        let mut settings = self.clone();
+        settings.set(name, &SetValue::Values(vec![value.to_owned()]), false).and_then(|()| settings.show(name)).ok()
+    }
+
     fn default_value(&self, name: &str) -> Result<String, SqlError> {
         let mut settings = self.clone();
         settings.reset(Some(name))?;
