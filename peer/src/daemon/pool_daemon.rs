@@ -65,12 +65,17 @@ impl PoolDaemon {
         self.storage.follow_replaced_offers(self.open.peer());
         self.storage.is_check_due = true;
         self.open.end_retracted_followings();
-        self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
-        self.update_mirror();
+        self.start_automatic_downloads();
         self.check_stand_ins();
         self.erase_trashed_offers();
         self.storage.remove_unused_spools();
         self.downloads.drop_gone_callers(&self.open);
+    }
+
+    /// The mirror goes first, so that it has a copy of its own of what is accepted.
+    fn start_automatic_downloads(&mut self) {
+        self.update_mirror();
+        self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
     }
 
     pub(super) fn record_ending(&self, ending: &CloseReason) {
@@ -114,8 +119,7 @@ impl PoolDaemon {
                 if !self.open.take_has_new_offers() {
                     return None;
                 }
-                self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
-                self.update_mirror();
+                self.start_automatic_downloads();
                 continue;
             };
             match work {

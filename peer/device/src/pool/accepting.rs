@@ -100,6 +100,9 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
     if let Some(users) = record.filter(|it| !open.is_mirrored(it) && !is_sent_again(it)) {
         return if users.is_unfinished() { Decision::Wait } else { Decision::Skip(None) };
     }
+    if open.mirror.as_ref().is_some_and(|mirror| mirror.queued.contains(&offer.root)) {
+        return Decision::Wait;
+    }
     let has_source = |root, id: Option<EntryId>| {
         id.is_some_and(|id| peer.present().contains(&id.device)) || peer.seeders_in_reach(root) > 0
     };

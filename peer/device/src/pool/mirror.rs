@@ -30,6 +30,8 @@ pub(super) struct Mirror {
     retry_at: Time,
     /// The offers that have had to make room since the pool was opened.
     pub(super) evicted: BTreeSet<Root>,
+    /// The offers that it may fetch once a download has ended or a seeder is there.
+    pub(super) queued: BTreeSet<Root>,
     /// The offers that have a subfolder.
     pub(super) on_disk: BTreeSet<Root>,
     /// Their manifests, with which the mirror takes a record back from the user while no seeder is online.
@@ -45,6 +47,7 @@ impl Mirror {
             limit,
             retry_at: Time::default(),
             evicted: BTreeSet::new(),
+            queued: BTreeSet::new(),
             on_disk: BTreeSet::new(),
             manifests: BTreeMap::new(),
             usage: MirrorView::default(),
@@ -136,6 +139,8 @@ impl Mirror {
             .iter()
             .filter(|root| peer.seeders_in_reach(**root) > 0 && !peer.is_download_waiting(**root))
             .count();
+        let unavailable = candidates.iter().filter(|it| !it.is_available && !it.is_complete).map(|it| it.root);
+        self.queued = plan.fetch.iter().copied().chain(unavailable).collect();
         plan.fetch.truncate(DOWNLOADS_MAX.saturating_sub(busy));
         // A download that is neither idle nor running is being deleted already, or is about to start or end.
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
@@ -146,9 +151,9 @@ impl Mirror {
                 && (self.on_disk.contains(root) || offers.iter().any(|(_, it)| it.manifest_root == *root))
         });
 
-        let finished = records.iter().filter(|(root, _)| is_complete(*root)).count();
+        let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();
         self.usage.used_bytes = held.values().fold(0, |sum, bytes| sum.saturating_add(*bytes));
-        (self.usage.offers, self.usage.fetching) = (finished as u64, (records.len() - finished) as u64);
+        (self.usage.offers, self.usage.fetching) = ((held.len() - fetching) as u64, fetching as u64);
         let get = |root: Root| {
             let &(id, offer) = by_root.get(&root)?;
             let destination = Destination { folder: self.folder_of(root), ..Destination::default() };

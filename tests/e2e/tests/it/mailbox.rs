@@ -193,6 +193,28 @@ fn mirror_serves_the_newest_offers_within_its_limit_while_their_author_is_away()
 }
 
 #[test]
+fn mirror_keeps_its_own_copy_of_what_its_user_accepts() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let ([ann, bob, _], inbox) = (&fixture.people, fixture.folder.path().join("inbox"));
+    let (mut at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    at_ann.wait_linked("bob")?;
+    let mirror = std::path::PathBuf::from(text(&bob.must(&["mirror", POOL, "--disk", "1MB"])?["folder"])?);
+    std::fs::create_dir(&inbox)?;
+    bob.must(&["accept", "ann", "--to", &inbox.to_string_lossy()])?;
+    at_bob.process.kill9()?;
+    // More than the mirror fetches at once.
+    for number in 0..6 {
+        let path = fixture.folder.path().join(number.to_string());
+        files::generate(&path, 1_000 + number, number)?;
+        ann.must(&["send", &path.to_string_lossy()])?;
+    }
+    let _at_bob = bob.open(POOL)?;
+    wait_until("the accepted files", DEADLINE, || (0..6).all(|it| inbox.join(it.to_string()).exists()).then_some(()))?;
+    assert_eq!(files::fingerprints(&mirror).unwrap_or_default().len(), 6);
+    wait_until("the count", DEADLINE, || (bob.must(&["mirror", POOL]).ok()?["offers"] == 6).then_some(()))
+}
+
+#[test]
 fn every_way_out_reports_what_it_strands() -> Result<()> {
     let fixture = Fixture::new("off", &[])?;
     let [ann, bob, cat] = &fixture.people;
