@@ -93,22 +93,26 @@ impl MessageLog {
         is_recipient(directory, entry.id.device, whisper.to, self.me).then_some((*whisper.said, Some(whisper.to)))
     }
 
+    fn shown_plaintext(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {
+        self.plaintext(directory, entry).filter(|_| !self.awaits_expiry(entry.id))
+    }
+
     /// Returns the current state of a text message, if this device can read it.
     pub fn message(&self, directory: &Directory, entry: &StoredEntry) -> Option<Message> {
-        let (Body::Text(text), to) = self.plaintext(directory, entry)? else { return None };
+        let (Body::Text(text), to) = self.shown_plaintext(directory, entry)? else { return None };
         Some(self.amended(directory, entry.id, Message { text, to, ..Message::default() }))
     }
 
     /// Returns a file offer as a message whose text is its caption, if this device can read it.
     pub fn offer_as_message(&self, directory: &Directory, entry: &StoredEntry) -> Option<Message> {
-        let (Body::FileOffer(offer), to) = self.plaintext(directory, entry)? else { return None };
+        let (Body::FileOffer(offer), to) = self.shown_plaintext(directory, entry)? else { return None };
         let text = offer.preview.map(|preview| preview.caption().into()).unwrap_or_default();
         Some(self.amended(directory, entry.id, Message { text, to, ..Message::default() }))
     }
 
     /// Reads the caption and thumbnails of a file offer from disk.
     pub fn offer_preview(&self, directory: &Directory, id: EntryId) -> Option<OfferPreview> {
-        let (Body::FileOffer(offer), _) = self.plaintext(directory, &*self.entry(id)?)? else { return None };
+        let (Body::FileOffer(offer), _) = self.shown_plaintext(directory, &*self.entry(id)?)? else { return None };
         offer.preview.map(|preview| *preview)
     }
 

@@ -55,6 +55,19 @@ impl MessageLog {
         self.sweeps.values().any(covers) && !(self.undated.contains_key(&id) && self.has_body(id))
     }
 
+    /// Returns whether an entry has probably expired, and is kept only until the cluster confirms the time.
+    #[doc(hidden)]
+    pub fn awaits_expiry(&self, id: EntryId) -> bool {
+        let covers = |RetentionSweep { rule, .. }: &RetentionSweep| {
+            let last_ms = self.clock_doubt.hides_until_ms.saturating_sub(rule.keep_ms);
+            self.place(id).is_some_and(|at| (rule.since_ms..last_ms).contains(&at.time.ms))
+        };
+        self.clock_doubt.expiry_limit_ms.is_some()
+            && self.sweeps.values().any(covers)
+            && !self.undated.contains_key(&id)
+            && self.entry(id).is_some_and(|entry| can_expire(&entry))
+    }
+
     /// Returns whether an arriving entry is too old for its body to be stored.
     pub(super) fn is_expired(&self, entry: &StoredEntry, wall_ms: u64) -> bool {
         let covers = |RetentionSweep { rule, .. }: &RetentionSweep| {

@@ -30,6 +30,8 @@ pub(crate) enum RetentionScope {
 pub(crate) struct ClockDoubt {
     /// Nothing that is due after this time expires.
     pub(crate) expiry_limit_ms: Option<u64>,
+    /// What is due after that limit, but by this time, is hidden.
+    pub(crate) hides_until_ms: u64,
     /// The time to date our entries with while a retention rule applies, or others might delete them at once.
     pub(crate) true_ms: Option<u64>,
     /// The time to date them with in any case, since the cluster and a neighbour agree on it.

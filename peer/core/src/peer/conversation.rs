@@ -47,7 +47,7 @@ impl Conversation<'_> {
     }
 
     pub(super) fn history(self, before: Option<OrderKey>, limit: usize) -> Vec<Arc<StoredEntry>> {
-        let shown = self.log.before(before).filter(|id| !self.is_retracted(*id));
+        let shown = self.log.before(before).filter(|id| !self.is_retracted(*id) && !self.log.awaits_expiry(*id));
         let shown = shown.filter(|id| !self.log.kind(*id).is_some_and(Kind::is_board));
         let shown = shown.filter_map(|id| self.log.entry(id)).filter(|entry| !entry.is_dropped());
         let mut shown: Vec<_> = shown.take(limit).collect();

@@ -191,6 +191,12 @@ impl Peer {
         self.stored_messages.handle_restore(&self.log, id)
     }
 
+    /// Says how far the time in the next ledger reply is ahead of the one that its node trusts.
+    #[doc(hidden)]
+    pub fn set_doubted_lead_ms(&mut self, lead_ms: i64) {
+        self.clock_check.next_lead_ms = lead_ms;
+    }
+
     fn check_clock(&mut self) {
         let ledger_ms = self.membership.authority().ledger().map(|ledger| ledger.at_ms());
         self.links.stated_time.take().into_iter().for_each(|it| self.clock_check.handle_neighbour_time(it));

@@ -55,18 +55,28 @@ struct Shared {
 struct State {
     server: Server,
     channel: Option<Channel>,
+    doubted_lead_ms: i64,
 }
 
 impl Cluster {
     /// Creates a client for the cluster configured in `home`. Connects lazily.
     pub fn new(home: &Home, transport: impl Transport + 'static) -> Result<Cluster, ApiError> {
         let server = home.must_server()?;
-        let state = Mutex::new(State { server, channel: None });
+        let state = Mutex::new(State { server, channel: None, doubted_lead_ms: 0 });
         Ok(Cluster { shared: Arc::new(Shared { home: home.clone(), transport: Box::new(transport), state }) })
     }
 
     pub fn home(&self) -> &Home {
         &self.shared.home
+    }
+
+    /// Returns how far the time in the last ledger reply was ahead of the one that its node trusts.
+    pub(crate) fn doubted_lead_ms(&self) -> i64 {
+        self.shared.state.lock().doubted_lead_ms
+    }
+
+    pub(super) fn set_doubted_lead_ms(&self, lead_ms: i64) {
+        self.shared.state.lock().doubted_lead_ms = lead_ms;
     }
 
     /// Fetches the cluster's id, node addresses and CA, and stores them for later connections.

@@ -5,7 +5,8 @@
 use n0_future::time::{Duration, Instant};
 use std::collections::BTreeMap;
 
-use rockpool_proto::meta::v1::{self as meta, ledgers_client::LedgersClient};
+use rockpool_proto::internal::{convert, meta::v1::ledgers_client::LedgersClient};
+use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::{Action, Author, Commit, Ledger, LedgerReply, LedgerRequest, RuleViolation, has_ledger};
 
@@ -44,7 +45,9 @@ impl Cluster {
             let message = authorized.wrap_request(request.to_wire(pool));
             async move { LedgersClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX).exchange(message).await }
         });
-        LedgerReply::from_wire(reply.await?.into_inner()).map_err(untrusted_reply_error)
+        let reply = reply.await?.into_inner();
+        self.set_doubted_lead_ms(reply.doubted_lead_ms);
+        LedgerReply::from_wire(convert(&reply)).map_err(untrusted_reply_error)
     }
 
     /// Returns a pool's up-to-date ledger, or an empty one if the pool has none.

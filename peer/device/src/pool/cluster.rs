@@ -20,7 +20,10 @@ impl OpenPool {
         let reply = answer.map(|answer| match answer {
             ClusterReply::Kept(reply) => CallReply::Kept(reply),
             ClusterReply::Members(members) => CallReply::Members(self.store_and_parse_members(&members)),
-            ClusterReply::Ledger(reply) => CallReply::Ledger(reply),
+            ClusterReply::Ledger(reply) => {
+                self.machine.peer.set_doubted_lead_ms(self.uplink.port.doubted_lead_ms());
+                CallReply::Ledger(reply)
+            }
             ClusterReply::Held(lease) => CallReply::Held(lease),
             ClusterReply::Released => CallReply::Released,
             ClusterReply::Reported => CallReply::Reported,

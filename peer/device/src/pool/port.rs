@@ -37,6 +37,12 @@ pub trait ClusterPort: Send {
         self.call(id, call)
     }
 
+    /// Returns how far the time in the last ledger reply was ahead of the one that its node trusts.
+    #[doc(hidden)]
+    fn doubted_lead_ms(&self) -> i64 {
+        0
+    }
+
     /// Checks the connection after this device's addresses changed, and reconnects if it is broken.
     fn probe(&self) {}
 
@@ -161,6 +167,10 @@ impl ClusterPort for GrpcClusterPort {
                 PoolResync::Ready | PoolResync::Forked => None,
             })
         })
+    }
+
+    fn doubted_lead_ms(&self) -> i64 {
+        self.cluster.doubted_lead_ms()
     }
 
     async fn close(self: Box<Self>) {

@@ -225,7 +225,8 @@ pub fn find_offer_to_get<'a>(peer: &'a Peer, id: &str) -> Result<(EntryId, &'a F
 fn offers_matching(peer: &Peer, counts: impl Fn(EntryId) -> bool) -> Vec<(EntryId, &FileOffer)> {
     let mut offers: Vec<(EntryId, &FileOffer)> = Vec::new();
     let recipient = |id| peer.log().whisper_info(id).map(|whisper| whisper.to);
-    for (id, offer) in peer.offers().into_iter().filter(|(id, _)| counts(*id) && !is_blocked(peer, *id)) {
+    let is_shown = |id| counts(id) && !is_blocked(peer, id) && !peer.log().awaits_expiry(id);
+    for (id, offer) in peer.offers().into_iter().filter(|(id, _)| is_shown(*id)) {
         match offers.iter_mut().find(|(_, known)| known.manifest_root == offer.manifest_root) {
             // Offering the same files to the same people again replaces the caption.
             Some(known) if known.0.device == id.device && recipient(known.0) == recipient(id) => *known = (id, offer),

@@ -30,6 +30,11 @@ forward!(kept_server::Kept {
     retract(KeptMessage) -> KeptDone;
 });
 
+forward!(ledgers_server::Ledgers {
+    exchange(LedgerRequest) -> LedgerReply;
+    all_members(MembersRequest) -> MembersReply;
+});
+
 forward!(mailbox_server::Mailbox {
     exchange(MailboxRequest) -> MailboxReply;
     unread(UnreadRequest) -> UnreadReply;

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use rockpool_proto::PoolId;
-use rockpool_proto::meta::v1::{self as wire, ledgers_server::Ledgers};
+use rockpool_proto::internal::convert;
+use rockpool_proto::internal::meta::v1::{self as wire, ledgers_server::Ledgers};
 use rockpool_trust::{Action, Commit, Ledger, LedgerChange, LedgerReply, LedgerRequest, RuleViolation};
 use tonic::{Request, Response, Status};
 
@@ -61,6 +62,8 @@ impl Ledgers for Services {
                 now_ms,
                 sequencer_key: sequencer.key(),
             };
+            let doubted_lead_ms = tx.now_us().saturating_sub(tx.trusted_us()) / 1_000;
+            let reply = wire::LedgerReply { doubted_lead_ms, ..convert(&reply.to_wire()) };
             // Apply the commit's membership changes last, because removing the last member deletes the pool.
             let withdrawn = apply_changes(tx, pool, &changes)?;
             Ok(Ok((reply, changes, withdrawn)))
@@ -72,7 +75,7 @@ impl Ledgers for Services {
         if !changes.is_empty() {
             self.evict_and_refresh(pool, withdrawn);
         }
-        Ok(Response::new(reply.to_wire()))
+        Ok(Response::new(reply))
     }
 
     async fn all_members(

@@ -40,6 +40,7 @@ mod stored_messages;
 use std::sync::Arc;
 
 use rockpool_proto::internal::meta::v1::kept_server::KeptServer;
+use rockpool_proto::internal::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::internal::meta::v1::mailbox_server::MailboxServer;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::accounts_server::AccountsServer;
@@ -49,7 +50,6 @@ use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
 use rockpool_proto::meta::v1::invite_previews_server::InvitePreviewsServer;
-use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::meta::v1::links_server::LinksServer;
 use rockpool_proto::meta::v1::passkeys_server::PasskeysServer;
 use rockpool_proto::meta::v1::pictures_server::PicturesServer;

@@ -5,8 +5,9 @@ use super::scheduled::{execute, full_backups, restart, start_scheduled, wait_for
 use super::support::{DEADLINE, expect, run, start_node, stop_node, wait_for_status};
 use anyhow::Result;
 use rockpool_e2e::node::http_get;
-use rockpool_e2e::{Cluster, Node, Process, preload, sql, wait_until};
+use rockpool_e2e::{Cluster, Device, Node, Process, preload, sql, wait_until};
 use std::path::Path;
+use std::process::Command;
 
 const NOTES: &str = "SELECT string_agg(note, ' ' ORDER BY note) FROM notes";
 
@@ -15,11 +16,14 @@ fn start_ahead(root: &Path, node: &mut Node, days: i32) -> Result<()> {
 }
 
 /// Creating the file `corrected` sets the clock right.
-fn start_shifted(root: &Path, node: &mut Node, seconds: i32) -> Result<()> {
-    let mut command = node.start_command()?;
+fn shift(root: &Path, mut command: Command, seconds: i32) -> Result<Command> {
     command.env("LD_PRELOAD", preload::build(root, "clock", include_str!("shifted_clock.c"))?);
     command.env("CLOCK_AHEAD_SECONDS", seconds.to_string()).env("CLOCK_CORRECTED", root.join("corrected"));
-    node.process = Some(Process::start("node", command, &node.log, false)?);
+    Ok(command)
+}
+
+fn start_shifted(root: &Path, node: &mut Node, seconds: i32) -> Result<()> {
+    node.process = Some(Process::start("node", shift(root, node.start_command()?, seconds)?, &node.log, false)?);
     Ok(())
 }
 
@@ -203,5 +207,37 @@ fn an_operator_confirms_a_long_downtime() -> Result<()> {
     assert!(std::fs::read_to_string(&node.log)?.contains("deletes nothing by that clock"));
     expect(root, "confirm-clock --data node", 0, "trusts its clock")?;
     assert!(!run(root, "doctor --data node")?.1.contains("confirm-clock"));
+    Ok(())
+}
+
+#[test]
+fn a_wrong_clock_that_node_and_device_share_costs_no_message() -> Result<()> {
+    for days in [-10, 10] {
+        let folder = tempfile::tempdir()?;
+        let (root, mut node) = (folder.path(), Node::new(&folder.path().join("node"))?);
+        restart(&mut node)?;
+        let ann = Device::new(root, "ann", &node.address()?)?;
+        ann.sign_up("ann", "Ann", "correct horse battery")?;
+        ann.must(&["pool", "create", "reef", "--mailbox", "off"])?;
+        ann.must(&["pool", "keep", "reef", "2d", "--yes"])?;
+        for (days, text) in [(0, "before"), (days, "during"), (days, "again"), (0, "after")] {
+            stop_node(&mut node)?;
+            let open = shift(root, ann.command(&["open", "reef"])?, days * 86_400)?;
+            start_ahead(root, &mut node, days)?;
+            node.wait_ready()?;
+            let mut open = Process::start("ann", open, &root.join("open.log"), false)?;
+            wait_until("the cluster", DEADLINE, || {
+                ann.must(&["status"]).ok().filter(|it| it["cluster_connected"] == true)
+            })?;
+            ann.must(&["say", text])?;
+            ann.must(&["close"])?;
+            open.wait(DEADLINE)?;
+        }
+        let _open = ann.open("reef")?;
+        let history = ann.run(&["history"])?.stdout;
+        for text in ["before", "during", "again", "after"] {
+            assert!(history.contains(&format!(r#""text":"{text}""#)), "{text}, {days} days: {history}");
+        }
+    }
     Ok(())
 }
