@@ -311,6 +311,11 @@ pub trait Settings {
     fn all(&self) -> Vec<(String, String)>;
     /// Changes a setting, until the transaction's end if `local`; returns the new value.
     fn set(&self, name: &str, value: &str, local: bool) -> Result<String>;
+    /// Returns a setting's value after `RESET`.
+    #[doc(hidden)]
+    fn default_value(&self, _name: &str) -> Option<String> {
+        None
+    }
     /// Sends a notification when the session's transaction commits.
     fn notify(&self, _channel: &str, _payload: &str) -> Result<()> {
         Err(crate::error::SqlError::unsupported("pg_notify outside of a session"))

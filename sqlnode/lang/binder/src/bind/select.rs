@@ -213,9 +213,10 @@ impl Binder<'_> {
             return id;
         }
         if !expr.is_volatile()
-            && let Some((id, _)) = computed.iter().find(|(_, other)| other.is_structurally_equal(&expr))
+            && let Some(at) = computed.iter().rposition(|(_, other)| other.is_structurally_equal(&expr))
+            && !(expr.any_subexpr(&is_stable_call) && computed[at..].iter().any(|(_, later)| later.is_volatile()))
         {
-            return *id;
+            return computed[at].0;
         }
         let id = self.new_column_id();
         self.remember_fields(id, self.fields_of(&expr));
@@ -489,4 +490,9 @@ fn reject_unsupported_clauses(select: &ast::Select) -> Result<()> {
         Some((_, what)) => Err(SqlError::unsupported(what)),
         None => Ok(()),
     }
+}
+
+/// A volatile call between two of these may change their result, as `set_config` does.
+fn is_stable_call(expr: &Expr) -> bool {
+    matches!(expr, Expr::Call { function, .. } if function.volatility == rockpool_types::func::Volatility::Stable)
 }

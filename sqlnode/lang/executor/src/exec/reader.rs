@@ -47,6 +47,10 @@ pub(super) fn open_filter<'a>(
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
 ) -> Result<Reader<'a>> {
+    // As in PostgreSQL's one-time filter, `WHERE EXISTS (SELECT set_config(…))` acts before any row is read.
+    for condition in conditions.iter().filter(|it| is_fixed(it) && it.has_subquery_that_changes_settings()) {
+        all_true(std::slice::from_ref(condition), Env::new(&[], frame), ctx)?;
+    }
     let mut read = open_reader(input, frame, ctx)?;
     Ok(Box::new(move |row| {
         while read(row)? {
@@ -56,6 +60,16 @@ pub(super) fn open_filter<'a>(
         }
         Ok(false)
     }))
+}
+
+/// Returns true if an expression has the same value for all rows.
+fn is_fixed(expr: &Expr) -> bool {
+    let is_fixed_itself = match expr {
+        Expr::Column { .. } => false,
+        Expr::Subquery(subquery) => subquery.once.is_some(),
+        other => !other.is_volatile_itself(),
+    };
+    is_fixed_itself && expr.children().into_iter().all(is_fixed)
 }
 
 pub(super) fn open_project<'a>(

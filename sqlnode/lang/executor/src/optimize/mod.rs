@@ -76,6 +76,10 @@ impl Rules {
 }
 
 impl Rules {
+    fn without(self, name: &str) -> Rules {
+        Rules(self.0 & !Rules::parse(name).0)
+    }
+
     fn is_enabled(self, name: &str) -> bool {
         RULES.iter().position(|(rule, _)| *rule == name).is_some_and(|bit| self.0 & (1 << bit) != 0)
     }

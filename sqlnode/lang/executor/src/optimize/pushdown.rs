@@ -16,7 +16,7 @@ fn push_conditions_into(plan: Plan, conditions: Vec<Expr>) -> Plan {
     match plan {
         Plan::Filter { input, conditions: own } => {
             // A volatile filter stays in place, and no condition moves past it.
-            if own.iter().any(Expr::is_volatile) {
+            if own.iter().any(|it| it.is_volatile() || it.has_subquery_that_changes_settings()) {
                 return push_conditions_into(*input, vec![]).with_filter(own).with_filter(conditions);
             }
             push_conditions_into(*input, own.into_iter().chain(conditions).collect())

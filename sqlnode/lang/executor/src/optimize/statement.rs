@@ -144,8 +144,11 @@ impl<'a> Optimizer<'a> {
             super::inline::inline_ctes(&mut plan, &self.single_use, 0);
         }
         self.substitute_optimized_ctes(&mut plan);
-        let mut plan = optimize(plan, self.rules, self.runtime);
-        if self.rules.is_enabled("fold") {
+        // Row security may give other rows after a `set_config`, so nothing is read ahead or kept.
+        let changes_settings = plan.changes_settings();
+        let rules = if changes_settings { self.rules.without("unnest").without("keep") } else { self.rules };
+        let mut plan = optimize(plan, rules, self.runtime);
+        if rules.is_enabled("fold") && !changes_settings {
             super::cache::cache_statement_constants(&mut plan);
         }
         plan

@@ -144,6 +144,10 @@ impl Settings for SessionSettings<'_> {
         self.session.settings.get(name).cloned()
     }
 
+    fn default_value(&self, name: &str) -> Option<String> {
+        self.session.resolve_setting(name, None).ok()
+    }
+
     fn all(&self) -> Vec<(String, String)> {
         self.session.settings.iter().map(|(name, value)| (name.clone(), value.clone())).collect()
     }

@@ -22,6 +22,7 @@ mod output;
 mod policy;
 mod repeatable;
 mod resolve;
+mod setting_changes;
 mod stored;
 mod window;
 

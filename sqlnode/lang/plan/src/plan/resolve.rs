@@ -68,7 +68,9 @@ impl Resolver<'_> {
                 self.resolve_expr(comparison, &[])?;
             }
             // `(SELECT f())` is the usual way to call a volatile routine only once.
-            if self.reached == usize::MAX && !subquery.plan.has_volatile_part(false) {
+            if self.reached == usize::MAX
+                && (!subquery.plan.has_volatile_part(false) || subquery.plan.changes_settings())
+            {
                 subquery.once = Some(self.once.next_id());
             }
             if let Some(memo) = &mut subquery.memo {

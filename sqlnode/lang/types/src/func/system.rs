@@ -253,8 +253,9 @@ fn set_config(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[0].is_null() {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
     }
-    let value = a[1].as_str().unwrap_or("");
     let name = text_arg(&a[0]).to_ascii_lowercase();
+    let default = a[1].is_null().then(|| call.context.settings.default_value(&name)).flatten();
+    let value = a[1].as_str().or(default.as_deref()).unwrap_or("");
     call.context.catalog.authorize_setting(&name, value, call.context.store)?;
     name_value(call.context.settings.set(&name, value, bool_arg(&a[2]))?)
 }

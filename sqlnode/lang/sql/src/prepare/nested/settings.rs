@@ -110,7 +110,13 @@ impl CallState<'_> {
         let outer = self.session.borrow().clone();
         let runs_as_owner = outer.runs_as_owner || owner.is_some();
         let limiting_roles = if owner.is_some() { Vec::new() } else { outer.limiting_roles.clone() };
-        self.session.replace(NestedSession { current: Some(inner), runs_as_owner, limiting_roles, ..outer.clone() });
+        // A clause hides a pending change, so setting that value again must count as a new one.
+        let hiding = settings.iter().filter(|(name, _)| last_value(&outer.applied, name).is_some());
+        let mut applied = outer.applied.clone();
+        applied.extend(hiding.map(|(name, value)| (name.clone(), value.clone(), true)));
+        lock_session_state(&self.root.session.state).changed_settings.clone_from(&applied);
+        let roles = outer.roles.clone();
+        self.session.replace(NestedSession { current: Some(inner), applied, roles, runs_as_owner, limiting_roles });
         let result = run();
         self.publish_roles(outer.roles.as_ref());
         // A SET clause also ends the effect of SET LOCAL on that setting.
