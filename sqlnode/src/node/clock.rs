@@ -56,7 +56,9 @@ async fn read_member(context: &NodeContext, node: NodeId) {
     if let Ok(Ok(reply)) = timeout(READING_TIMEOUT, client.clock(Empty {})).await
         && asked.elapsed() < READING_TIMEOUT
     {
-        context.clock.with_judge(|judge, now| judge.handle_reading(now, node, reply.get_ref().wall_ms));
+        context.clock.with_judge(|judge, now| {
+            judge.handle_reading(now, node, reply.get_ref().wall_ms, reply.get_ref().has_leapt)
+        });
     }
 }
 

@@ -50,7 +50,7 @@ impl Operations for OperationsService {
     async fn clock(&self, request: Request<Empty>) -> Reply<ClockReply> {
         // A node that joins asks before every member knows it.
         require_node(&request)?;
-        Ok(Response::new(ClockReply { wall_ms: read_clocks().wall_ms }))
+        Ok(Response::new(ClockReply { wall_ms: read_clocks().wall_ms, has_leapt: self.clock.verdict().has_leapt() }))
     }
 
     async fn confirm_clock(&self, request: Request<Empty>) -> Reply<ClockReply> {

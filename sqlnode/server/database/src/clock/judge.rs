@@ -27,7 +27,7 @@ pub enum Doubt {
     Outvoted,
     /// Members disagree, and no majority decides.
     Disputed,
-    /// The clock is far from the node's own past, and no majority confirms it.
+    /// The clock is far from the node's own past, and no majority with a steady member confirms it.
     Leapt,
 }
 
@@ -47,6 +47,11 @@ impl Verdict {
     /// After a leap forward, deletions go by the trusted time, since a node that is off every night is always in doubt.
     pub(super) fn holds_deletions(&self) -> bool {
         self.doubt.is_some_and(|doubt| doubt != Doubt::Leapt || self.ahead_ms < 0)
+    }
+
+    /// Returns whether the clock is far from the trusted time, so that it can vouch for no other.
+    pub fn has_leapt(&self) -> bool {
+        !agree(self.ahead_ms, 0)
     }
 
     /// Describes the doubt for an operator.
@@ -93,14 +98,20 @@ enum Poll {
     NotTaken,
     Majority,
     Split,
-    /// Too few members have answered, and none disagrees.
+    /// Too few members have answered, and none disagrees; or a majority has leapt along with this node.
     Silent,
+}
+
+struct Reading {
+    at: Time,
+    offset_ms: i64,
+    has_leapt: bool,
 }
 
 pub struct ClockJudge {
     trusted_offset_ms: i64,
     probation: Option<Probation>,
-    readings: BTreeMap<NodeId, (Time, i64)>,
+    readings: BTreeMap<NodeId, Reading>,
     majority: usize,
     poll: Poll,
 }
@@ -133,20 +144,25 @@ impl ClockJudge {
     }
 
     /// Records what another member's clock has just shown.
-    pub fn handle_reading(&mut self, now: Now, node: NodeId, wall_ms: u64) {
-        self.readings.insert(node, (now.time, offset_ms(Now { wall_ms, ..now })));
+    pub fn handle_reading(&mut self, now: Now, node: NodeId, wall_ms: u64, has_leapt: bool) {
+        self.readings.insert(node, Reading { at: now.time, offset_ms: offset_ms(Now { wall_ms, ..now }), has_leapt });
     }
 
     /// Checks the clock again. The driver calls it every few seconds, after asking the `others`.
     pub fn check(&mut self, now: Now, others: &[NodeId]) {
-        self.readings.retain(|node, (at, _)| others.contains(node) && now.time.since_us(*at) < READING_LIFE_US);
+        self.readings.retain(|node, it| others.contains(node) && now.time.since_us(it.at) < READING_LIFE_US);
         self.majority = others.len().div_ceil(2) + 1;
         let (own, clocks) = (offset_ms(now), self.clocks(now));
         let support = |clock: i64| clocks.iter().filter(|other| agree(clock, **other)).count();
         let has_majority = |clock: &i64| !others.is_empty() && support(*clock) >= self.majority;
-        if let Some(majority) = clocks.iter().copied().find(has_majority) {
+        // Members may share a host or a time server, so leaping together proves nothing.
+        let is_steady = |clock: &i64| {
+            agree(*clock, self.trusted_offset_ms)
+                || self.readings.values().any(|it| !it.has_leapt && agree(*clock, it.offset_ms))
+        };
+        if let Some(majority) = clocks.iter().copied().filter(has_majority).find(is_steady) {
             (self.poll, self.trusted_offset_ms, self.probation) = (Poll::Majority, majority, None);
-        } else if support(own) < clocks.len() {
+        } else if support(own) < clocks.len() && !has_majority(&own) {
             (self.poll, self.probation) = (Poll::Split, None);
         } else {
             self.poll = Poll::Silent;
@@ -156,7 +172,7 @@ impl ClockJudge {
 
     /// Returns this host's clock, followed by the other members'.
     fn clocks(&self, now: Now) -> Vec<i64> {
-        std::iter::once(offset_ms(now)).chain(self.readings.values().map(|(_, offset)| *offset)).collect()
+        std::iter::once(offset_ms(now)).chain(self.readings.values().map(|it| it.offset_ms)).collect()
     }
 
     /// Returns how far a majority's clocks are ahead of `clock` at least, or behind it if negative.
@@ -228,7 +244,7 @@ mod tests {
     fn check(judge: &mut ClockJudge, now: Now, others: &[u64]) -> (Option<Doubt>, i64) {
         let nodes: Vec<_> = (0..others.len() as u64).map(NodeId).collect();
         for (node, hour) in nodes.iter().zip(others).filter(|(_, hour)| **hour > 0) {
-            judge.handle_reading(now, *node, at(0, *hour).wall_ms);
+            judge.handle_reading(now, *node, at(0, *hour).wall_ms, false);
         }
         judge.check(now, &nodes);
         (judge.verdict(now).doubt, judge.verdict(now).trusted_ms / HOUR_MS)
@@ -257,6 +273,17 @@ mod tests {
             assert_eq!(check(&mut judge, at(0, own), others), expected, "{own} against {others:?}");
             judge.confirm(at(0, own));
             assert_eq!(judge.verdict(at(0, own)).doubt, expected.0.filter(|doubt| *doubt != Doubt::Leapt));
+        }
+    }
+
+    #[test]
+    fn members_that_leapt_together_confirm_nothing_until_one_is_trusted() {
+        let (now, mut judge, others) = (at(0, 900), restart(900), [NodeId(1), NodeId(2)]);
+        for (has_leapt, doubt) in [(true, Some(Doubt::Leapt)), (false, None)] {
+            judge.handle_reading(now, others[0], now.wall_ms, true);
+            judge.handle_reading(now, others[1], now.wall_ms, has_leapt);
+            judge.check(now, &others);
+            assert_eq!(judge.verdict(now).doubt, doubt);
         }
     }
 

@@ -120,13 +120,23 @@ impl World {
         let (second, last_commit) = (self.second, self.commits.last().map_or(Timestamp::ZERO, |it| it.timestamp));
         let reported: Vec<_> = (0..running).map(|at| Some(self.run_engine(at))).collect();
         let errors: Vec<_> = self.hosts.iter().map(|host| host.error_seconds).collect();
+        let has_leapt = Vec::from_iter(self.hosts.iter().map(|host| {
+            host.process
+                .as_ref()
+                .is_some_and(|it| it.judge.verdict(clock_at(second, host.error_seconds * 1_000)).has_leapt())
+        }));
         for (at, host) in self.hosts.iter_mut().enumerate() {
             let Some(process) = &mut host.process else { continue };
             let now = clock_at(second, errors[at] * 1_000);
             if process.age_seconds % 5 == 0 {
                 let others: Vec<_> = (0..errors.len()).filter(|it| *it != at).map(|it| NodeId(it as u64)).collect();
                 for node in others.iter().filter(|node| node.0 < running as u64) {
-                    process.judge.handle_reading(now, *node, clock_at(second, errors[node.0 as usize] * 1_000).wall_ms);
+                    process.judge.handle_reading(
+                        now,
+                        *node,
+                        clock_at(second, errors[node.0 as usize] * 1_000).wall_ms,
+                        has_leapt[node.0 as usize],
+                    );
                 }
                 process.judge.check(now, &others);
                 host.record = Some(process.judge.record(now));
