@@ -19,9 +19,11 @@ const NAMED_DEVICES_MAX: usize = 5;
 pub(crate) fn record_report(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<bool, DbError> {
     let sql = "SELECT waits_until FROM meta.recovering_pools WHERE pool_id = $1";
     let Some(row) = tx.query_opt(sql, &[uuid(&pool.0)])? else { return Ok(false) };
-    if row.time_us_opt(0)?.is_none() {
-        let until = time(tx.now_us().saturating_add(RECOVERY_WAIT_SECONDS.cast_signed() * 1_000_000));
-        tx.execute("UPDATE meta.recovering_pools SET waits_until = $2 WHERE pool_id = $1", &[uuid(&pool.0), until])?;
+    let until_us = tx.now_us().max(tx.trusted_us()).saturating_add(RECOVERY_WAIT_SECONDS.cast_signed() * 1_000_000);
+    // A later end was set by a fast clock.
+    if row.time_us_opt(0)?.is_none_or(|set_us| set_us > until_us) {
+        let sql = "UPDATE meta.recovering_pools SET waits_until = $2 WHERE pool_id = $1";
+        tx.execute(sql, &[uuid(&pool.0), time(until_us)])?;
     }
     let sql = "INSERT INTO meta.returned_devices (pool_id, device_id) VALUES ($1, $2) ON CONFLICT DO NOTHING";
     tx.execute(sql, &[uuid(&pool.0), uuid(&device.0)])?;
@@ -37,7 +39,8 @@ pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
     let sql = "SELECT waits_until FROM meta.recovering_pools WHERE pool_id = $1";
     let Some(row) = tx.query_opt(sql, &[uuid(&pool.0)])? else { return Ok(None) };
     let left_us = row.time_us_opt(0)?.map(|until_us| until_us.saturating_sub(tx.expiry_us()).max(0).unsigned_abs());
-    let seconds_left = left_us.map_or(RECOVERY_WAIT_SECONDS, |left_us| left_us.div_ceil(1_000_000));
+    // The trusted time may lag far behind, but catches up within a day.
+    let seconds_left = left_us.map_or(u64::MAX, |left_us| left_us.div_ceil(1_000_000)).min(RECOVERY_WAIT_SECONDS);
 
     let rows = tx.query("SELECT device_id FROM meta.returned_devices WHERE pool_id = $1", &[uuid(&pool.0)])?;
     let returned = rows.iter().map(|row| row.uuid(0).map(DeviceId)).collect::<Result<BTreeSet<_>, _>>()?;
@@ -66,7 +69,7 @@ fn absent_spare_devices(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
                WHERE account_id = $1 AND ended_at IS NULL AND access_expires_at <= $2 AND refresh_expires_at > $2";
     let mut names = Vec::new();
     for account in ledger.people().keys() {
-        for row in tx.query(sql, &[uuid(&account.0), time(restore.at_us)])? {
+        for row in tx.query(sql, &[uuid(&account.0), time(restore.at_us.min(tx.now_us()))])? {
             let device = DeviceId(row.uuid(0)?);
             if !ledger.admits(device) {
                 names.extend(name_if_awaited(tx, pool, device)?);

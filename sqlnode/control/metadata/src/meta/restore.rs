@@ -51,9 +51,10 @@ pub async fn mark(database: &dyn Backend, now_us: i64) -> Result<(), DbError> {
                ON CONFLICT (name) DO UPDATE SET value = excluded.value, changed_at = excluded.changed_at";
     database.transaction(|tx| tx.execute(sql, &row)).await?;
 
+    // They expire in 1970, since this clock may be fast.
     let sql = "UPDATE meta.sessions SET access_expires_at = $1 \
                WHERE session_id IN (SELECT session_id FROM meta.sessions WHERE access_expires_at > $1 LIMIT 10000)";
-    while database.transaction(|tx| tx.execute(sql, &[time(now_us)])).await? > 0 {}
+    while database.transaction(|tx| tx.execute(sql, &[time(0)])).await? > 0 {}
 
     let mut after = Some(PoolId([0; 16]));
     while let Some(last) = after {
