@@ -34,6 +34,8 @@ pub(super) struct Mirror {
     pub(super) queued: BTreeSet<Root>,
     /// The offers that have a subfolder.
     pub(super) on_disk: BTreeSet<Root>,
+    /// Those among them that the mirror has not finished.
+    unfinished: BTreeSet<Root>,
     /// Their manifests, with which the mirror takes a record back from the user while no seeder is online.
     pub(super) manifests: BTreeMap<Root, Arc<Manifest>>,
     /// The numbers as of the last update.
@@ -49,6 +51,7 @@ impl Mirror {
             evicted: BTreeSet::new(),
             queued: BTreeSet::new(),
             on_disk: BTreeSet::new(),
+            unfinished: BTreeSet::new(),
             manifests: BTreeMap::new(),
             usage: MirrorView::default(),
         }
@@ -82,6 +85,9 @@ impl Mirror {
         let finished =
             BTreeSet::from_iter(records.iter().filter(|(_, it)| it.state == RecordState::Finished).map(|it| it.0));
         let is_complete = |root| finished.contains(&root) && peer.serves_download(root);
+        self.unfinished.retain(|root| self.on_disk.contains(root));
+        self.unfinished.extend(records.iter().map(|(root, _)| *root));
+        self.unfinished.retain(|root| !finished.contains(root));
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
             // The user's own download stands in for a copy while it is served. A partial or failed one hands the record back.
@@ -94,8 +100,12 @@ impl Mirror {
             let (bytes, is_public) =
                 (disk_bytes(offer.size_bytes, offer.file_count), peer.log().whisper_info(id).is_none());
             if is_users && is_public && self.on_disk.contains(&root) && peer.serves_download(root) {
-                held.insert(root, bytes);
-                candidates.push(Candidate { root, bytes, is_available: true, is_complete: true });
+                if self.unfinished.contains(&root) {
+                    self.evicted.insert(root);
+                } else {
+                    held.insert(root, bytes);
+                    candidates.push(Candidate { root, bytes, is_available: true, is_complete: true });
+                }
             }
             if !is_users && (is_wanted || is_complete(root)) && is_public {
                 let is_at_hand = self.manifests.contains_key(&root)
