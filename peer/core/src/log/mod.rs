@@ -290,7 +290,11 @@ impl MessageLog {
         body: Body,
     ) -> Arc<StoredEntry> {
         let ClockDoubt { agreed_ms, true_ms, earliest_ms, .. } = self.clock_doubt;
-        let wall_ms = agreed_ms.or(true_ms.filter(|_| self.has_retention())).unwrap_or(wall_ms).max(earliest_ms);
+        let better_ms = agreed_ms.or(true_ms.filter(|_| self.has_retention()));
+        let wall_ms = better_ms
+            .filter(|ms| self.may_backdate_by(wall_ms.saturating_sub(*ms)))
+            .unwrap_or(wall_ms)
+            .max(earliest_ms);
         let chain = self.chains.entry(self.me).or_default();
         let counter = chain.last_counter() + 1;
         // Use a zero hash if our previous entry's hash is unknown, which happens only if no device returned the end of

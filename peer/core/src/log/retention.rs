@@ -47,6 +47,19 @@ impl MessageLog {
         !self.sweeps.is_empty()
     }
 
+    /// The others may share a slow clock, so an earlier date must cost an entry little of its life.
+    pub(super) fn may_backdate_by(&self, ms: u64) -> bool {
+        self.sweeps.values().all(|sweep| ms <= sweep.rule.keep_ms / 10)
+    }
+
+    /// Returns whether [`MessageLog::delete_expired_bodies`] has work now.
+    pub(crate) fn is_expiry_due(&self, wall_ms: u64) -> bool {
+        self.sweeps.values().any(|sweep| {
+            let next = self.order.range((Bound::Excluded(sweep.done), Bound::Unbounded)).next();
+            next.is_some_and(|next| next.time.ms.saturating_add(sweep.rule.keep_ms) <= self.expiry_time_ms(wall_ms))
+        })
+    }
+
     /// Returns whether retention has already expired an entry. A snapshot may still hold its stroke.
     pub(crate) fn is_past_retention(&self, id: EntryId) -> bool {
         let covers = |sweep: &RetentionSweep| {

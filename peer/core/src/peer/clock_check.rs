@@ -94,7 +94,7 @@ impl ClockCheck {
                 (now.wall_ms.saturating_sub(certain_ms) > SKEW_MS_MAX).then_some(certain_ms)
             },
             hides_until_ms: if is_far_behind { 0 } else { likely_ms },
-            true_ms: better_ms.filter(|&ms| ms > now.wall_ms || now.wall_ms - ms > DAY_MS),
+            true_ms: better_ms.filter(|&ms| ms > now.wall_ms),
             agreed_ms: better_ms.filter(|&ms| neighbours_ms.any(|it| it.abs_diff(ms) <= AGREEMENT_MS)),
         }
     }

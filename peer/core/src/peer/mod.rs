@@ -105,6 +105,7 @@ pub struct Peer {
     typing: Typing,
     witness: Witness,
     clock_check: clock_check::ClockCheck,
+    expired_unsent: usize,
     transfers: Transfers,
     broadcasting: Broadcasting,
     whiteboard: Whiteboard,
@@ -141,6 +142,7 @@ impl Peer {
             typing: Typing::new(),
             witness: Witness::default(),
             clock_check: clock_check::ClockCheck::new(now.time),
+            expired_unsent: 0,
             transfers: Transfers::default(),
             broadcasting: Broadcasting::new(&local),
             whiteboard: Whiteboard::default(),
@@ -195,6 +197,12 @@ impl Peer {
     #[doc(hidden)]
     pub fn set_doubted_lead_ms(&mut self, lead_ms: i64) {
         self.clock_check.next_lead_ms = lead_ms;
+    }
+
+    /// Counts our messages that have expired undelivered since the last call.
+    #[doc(hidden)]
+    pub fn take_expired_unsent(&mut self) -> usize {
+        std::mem::take(&mut self.expired_unsent)
     }
 
     fn check_clock(&mut self) {

@@ -53,6 +53,13 @@ impl OpenPool {
         });
     }
 
+    pub(super) fn warn_of_expired_unsent(&mut self) {
+        let count = self.machine.peer.take_expired_unsent();
+        if count > 0 && other_devices(self.peer()).next().is_some() {
+            self.warn(format!("{count} of your messages expired before they reached another device"));
+        }
+    }
+
     pub(super) fn publish_typing(&mut self) {
         self.publish_activity(typing_event);
     }

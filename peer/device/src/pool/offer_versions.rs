@@ -125,7 +125,9 @@ pub(super) fn past_offers(
     let matches = move |(id, offer): &(EntryId, &FileOffer)| {
         let name = rockpool_text::fold(&offer.name);
         let caption = || rockpool_text::fold(&peer.offer_as_message(*id).unwrap_or_default().text.text);
-        is_by_author(id.device) && words.iter().all(|word| name.contains(word) || caption().contains(word))
+        is_by_author(id.device)
+            && !peer.log().awaits_expiry(*id)
+            && words.iter().all(|word| name.contains(word) || caption().contains(word))
     };
     let (mut newer, mut next_message) = (peer.log().before(None), None);
     let is_message = |id: &EntryId| {

@@ -250,6 +250,7 @@ impl OpenPool {
         while let Some(output) = self.machine.peer.poll_output() {
             self.handle_output(output);
         }
+        self.warn_of_expired_unsent();
         // Marks and edits of messages have changed, so front ends read the history again.
         if std::mem::replace(&mut self.late_revision, self.machine.peer.log().late_revision()) != self.late_revision {
             self.has_new_offers = true;

@@ -84,7 +84,9 @@ impl Peer {
         self.with_ledger(LedgerState::send_due_call);
         // Deleting expired messages can end file offers and erase strokes, so it comes before those changes are
         // reported.
+        let unsent = self.log.is_expiry_due(now.wall_ms).then(|| self.undelivered());
         let expire_at = retention::delete_expired(now, &mut self.log);
+        self.expired_unsent += unsent.iter().flatten().filter(|id| self.log.message_written_by(**id).is_none()).count();
         self.set_timer(Timer::Retention, expire_at);
         self.with_transfers(Transfers::end_expired_offers);
         self.with_whiteboard(Whiteboard::report_changes);

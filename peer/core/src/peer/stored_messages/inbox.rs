@@ -107,7 +107,9 @@ impl Inbox {
                 })?
             }
         };
-        Some(Notice { id, at_ms: state.at_ms, text, read: state.read })
+        let is_expired = conversation.log.is_past_retention(id) || conversation.log.awaits_expiry(id);
+        let is_gone = is_expired && (text.is_none() || !self.copies.contains_key(&id));
+        (!is_gone).then_some(Notice { id, at_ms: state.at_ms, text, read: state.read })
     }
 
     /// Returns the unretracted entry with this id that mentions the user, or whose unreadable text may. After its author's
@@ -164,11 +166,10 @@ impl Inbox {
     /// approved.
     fn pinned_text(&self, conversation: Conversation<'_>, pin: EntryPin) -> Option<String> {
         let id = Some(EntryId::from(pin)).filter(|_| !is_retracted(conversation, pin))?;
-        conversation.log.entry(id).into_iter().chain(self.decrypted_copy(conversation, id)).find_map(|entry| {
-            match &entry.body {
-                Body::Text(text) if entry.kind == Kind::Text && entry.pin() == pin => Some(text.text.clone()),
-                _ => None,
-            }
+        let held = conversation.log.entry(id).filter(|_| !conversation.log.awaits_expiry(id));
+        held.into_iter().chain(self.decrypted_copy(conversation, id)).find_map(|entry| match &entry.body {
+            Body::Text(text) if entry.kind == Kind::Text && entry.pin() == pin => Some(text.text.clone()),
+            _ => None,
         })
     }
 

@@ -216,9 +216,7 @@ fn a_wrong_clock_that_node_and_device_share_costs_no_message() -> Result<()> {
         let folder = tempfile::tempdir()?;
         let (root, mut node) = (folder.path(), Node::new(&folder.path().join("node"))?);
         restart(&mut node)?;
-        let ann = Device::new(root, "ann", &node.address()?)?;
-        ann.sign_up("ann", "Ann", "correct horse battery")?;
-        ann.must(&["pool", "create", "reef", "--mailbox", "off"])?;
+        let ann = found_pool(root, &node)?;
         ann.must(&["pool", "keep", "reef", "2d", "--yes"])?;
         for (days, text) in [(0, "before"), (days, "during"), (days, "again"), (0, "after")] {
             stop_node(&mut node)?;
@@ -240,4 +238,67 @@ fn a_wrong_clock_that_node_and_device_share_costs_no_message() -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns a pool's owner, with a second member who is away.
+fn found_pool(root: &Path, node: &Node) -> Result<Device> {
+    let [ann, bob] = [Device::new(root, "ann", &node.address()?)?, Device::new(root, "bob", &node.address()?)?];
+    for device in [&ann, &bob] {
+        device.sign_up(&device.name, &device.name, "correct horse battery")?;
+    }
+    ann.must(&["pool", "create", "reef", "--mailbox", "off"])?;
+    bob.must_with(
+        &["pool", "join", "-"],
+        ann.must(&["pool", "invite", "reef"])?["invite"].as_str().unwrap_or_default(),
+    )?;
+    Ok(ann)
+}
+
+#[test]
+fn a_slow_node_backdates_nothing_and_an_undelivered_message_expires_with_a_warning() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, mut node) = (folder.path(), Node::new(&folder.path().join("node"))?);
+    start_ahead(root, &mut node, -10)?;
+    node.wait_ready()?;
+    let ann = found_pool(root, &node)?;
+    ann.must(&["pool", "keep", "reef", "2d", "--yes"])?;
+    let (mut open, before_ms) = (ann.open("reef")?, std::time::UNIX_EPOCH.elapsed()?.as_millis() as u64);
+    ann.must(&["say", "hello"])?;
+    assert!(open.wait_message("hello")?["at_ms"].as_u64() >= Some(before_ms));
+    ann.must(&["close"])?;
+    open.process.wait(DEADLINE)?;
+
+    stop_node(&mut node)?;
+    let command = shift(root, ann.command(&["open", "reef"])?, 3 * 86_400)?;
+    start_ahead(root, &mut node, 3)?;
+    node.wait_ready()?;
+    expect(root, "confirm-clock --data node", 0, "")?;
+    let mut open = Process::start("ann", command, &root.join("open.log"), true)?;
+    assert!(open.take_lines(DEADLINE)?.map_while(Result::ok).any(|line| line.contains("1 of your messages expired")));
+    Ok(())
+}
+
+#[test]
+fn a_restore_under_a_fast_clock_waits_a_day_at_most_and_only_for_absent_devices() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, mut node) = (folder.path(), Node::new(&folder.path().join("node"))?);
+    restart(&mut node)?;
+    let ann = found_pool(root, &node)?;
+    expect(root, "backup --data node --to backup", 0, "")?;
+    stop_node(&mut node)?;
+    std::fs::remove_dir_all(root.join("node"))?;
+    let mut restore = shift(root, Command::new(rockpool_e2e::process::binary("rockpool-node")?), 10 * 86_400)?;
+    assert!(
+        restore.current_dir(root).args(["restore", "--from", "backup", "--data", "node"]).output()?.status.success()
+    );
+    for days in [10, 0] {
+        start_ahead(root, &mut node, days)?;
+        node.wait_ready()?;
+        let refusal = ann.run(&["pool", "invite", "reef"])?.stdout;
+        assert!(refusal.contains("or in 24 h"), "{refusal}");
+        stop_node(&mut node)?;
+    }
+    restart(&mut node)?;
+    Device::unconfigured(root, "bob").must(&["pool", "ls"])?;
+    ann.must(&["pool", "invite", "reef"]).map(drop)
 }
