@@ -2,7 +2,7 @@
 
 import { existsSync, readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import type { Page } from "@playwright/test";
+import type { Page, Request } from "@playwright/test";
 import type { Native } from "./programs";
 import { agree, button, isIn, own, press, visitAsGuest } from "./steps";
 import { guestLink, serve } from "./tabs";
@@ -156,6 +156,12 @@ test("two windows lose no draft and send nothing twice", async ({ world }) => {
     await say(first, "Disk full");
     await expect(first.getByText("could not be stored")).toBeVisible();
     await isSentOnce(first, "Disk full");
+  });
+
+  await test.step("a draft is stored once the storage works again", async () => {
+    const hasDraft = (request: Request) => !!request.postData()?.includes("Room again");
+    await Promise.all([first.waitForEvent("requestfailed", hasDraft), box(first).fill("Room again")]);
+    await Promise.all([first.waitForEvent("requestfinished", hasDraft), first.unroute("**/unsent/*")]);
   });
 });
 

@@ -13,6 +13,7 @@ import { ifAllowed } from "../ui/remembered";
 export const JOURNAL = "rockpool.unsent/";
 /** A write skips a version, which is left for `release`. */
 const STEP = 2;
+const RETRY_MS = 3_000;
 
 /** One version of an entry. */
 export type Stored<T> = T & { id: string; version: number };
@@ -136,6 +137,8 @@ export function createStore(): Store {
 
   const { signal } = gone;
   addEventListener("focus", () => void sync(), { signal });
+  const retries = setInterval(() => isFailing && pending.size && void sync(), RETRY_MS);
+  onCleanup(() => clearInterval(retries));
   const isAtRisk = () => isFailing && [...pending.values()].some((it) => it.value);
   addEventListener("beforeunload", (leaving) => isAtRisk() && leaving.preventDefault(), { signal });
   for (const event of ["message", "offer"] as const) pool.on(event, (it) => it.this_device && void sync());
