@@ -47,6 +47,8 @@ const ACTIONS_MAX: usize = 64;
 const NEW_KEY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age at which the pool's key is rotated, which limits how much a stolen key can decrypt.
 const KEY_AGE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
+/// How long after a revocation its commit is asked for more often than by the idle poll.
+const REVOCATION_WAIT_MS: u64 = 30_000;
 /// How far a device's clock may be behind the cluster's.
 const CLOCK_SKEW_MS_MAX: u64 = 60_000;
 
@@ -476,7 +478,7 @@ impl LedgerState {
             || self.barred.due(self.group.ledger(), ctx.directory, ctx.roster).is_some()
         {
             self.send_rekey(ctx, outbox, reply, has_group_info);
-        } else if self.members.has_unadmitted() {
+        } else if self.members.has_unadmitted() || self.expects_revocation(ctx, reply) {
             self.requests.back_off(ctx.now, false);
         } else {
             self.requests.schedule_idle_poll(ctx.now);
@@ -498,6 +500,12 @@ impl LedgerState {
         let own = ctx.directory.member_of(ctx.local.id)?.devices.iter();
         let mut revoked = own.filter(|it| it.revoked_at_ms.is_some()).map(|it| it.key.device_id());
         revoked.find(|device| *device != ctx.local.id && self.ledger().admits(*device)).map(Action::Revoke)
+    }
+
+    /// Returns whether the cluster has just reported a revocation whose commit is missing. No notice follows that commit.
+    fn expects_revocation(&self, ctx: LedgerContext<'_>, reply: &LedgerReply) -> bool {
+        let mut revoked_ms = self.ledger().admitted_devices().filter_map(|it| ctx.directory.device(it)?.revoked_at_ms);
+        revoked_ms.any(|ms| reply.now_ms.abs_diff(ms) < REVOCATION_WAIT_MS)
     }
 
     fn needs_rekey(&self, ctx: LedgerContext<'_>, reply: &LedgerReply) -> bool {
