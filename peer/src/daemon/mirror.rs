@@ -6,21 +6,62 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rockpool_device::pool::transfers::parse_root;
-use rockpool_peer_core::Root;
+use rockpool_peer_core::{Manifest, Root};
 
 use super::LoopEvent;
 use super::pool_daemon::PoolDaemon;
 use crate::files::Source;
+
+/// The extension of the file that holds the manifest of the subfolder of the same name.
+const MANIFEST_EXTENSION: &str = "manifest";
 
 /// Returns the content that a subfolder of the mirror is named after.
 fn root_of(folder: &Path) -> Option<Root> {
     parse_root(folder.file_name()?.to_str()?).ok()
 }
 
+fn manifest_files(folder: &Path) -> impl Iterator<Item = (Root, PathBuf)> + use<> {
+    let paths = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths
+        .filter(|path| path.extension().is_some_and(|it| it == MANIFEST_EXTENSION))
+        .filter_map(|path| Some((root_of(&path.with_extension(""))?, path)))
+}
+
 impl PoolDaemon {
     pub(super) fn update_mirror(&mut self) {
         self.remove_unused_mirror_folders();
         self.downloads.update_mirror(&mut self.open);
+        self.save_mirror_manifests();
+    }
+
+    pub(super) fn load_mirror_manifests(&mut self) {
+        for (root, path) in manifest_files(&self.home.mirror_path(&self.pool.to_string())) {
+            match fs::read(&path).map(|bytes| Manifest::decode(root, bytes.into())) {
+                Ok(Ok(manifest)) => {
+                    self.saved_manifests.insert(root);
+                    self.open.add_mirror_manifest(manifest);
+                }
+                // A crash has cut it short.
+                Ok(Err(_)) => drop(fs::remove_file(path)),
+                Err(error) => tracing::warn!(%error, "cannot read a manifest of the mirror"),
+            }
+        }
+    }
+
+    fn save_mirror_manifests(&mut self) {
+        let folder = self.home.mirror_path(&self.pool.to_string());
+        let path_of = |root: Root| folder.join(format!("{root}.{MANIFEST_EXTENSION}"));
+        let needed = self.downloads.unrecorded_mirror_manifests(&self.open);
+        for root in self.saved_manifests.extract_if(.., |root| !needed.contains_key(root)) {
+            let _ = fs::remove_file(path_of(root));
+        }
+        for (root, manifest) in needed {
+            // After a failure, the next update tries again.
+            if self.saved_manifests.insert(root) && fs::write(path_of(root), manifest.encoded()).is_err() {
+                self.saved_manifests.remove(&root);
+                let _ = fs::remove_file(path_of(root));
+            }
+        }
     }
 
     /// Looks for changes to the user's downloads that the mirror relies on.

@@ -1,6 +1,6 @@
 //! An open pool with its offers, downloads and files. `event_loop` drives it, or a simulation through `stepped`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -44,6 +44,8 @@ pub(super) struct PoolDaemon {
     pub(super) downloads: Downloads,
     /// The offers that the mirror has moved to the trash, with the folders that they had.
     pub(super) trashed_offers: BTreeMap<EntryId, PathBuf>,
+    /// The mirror's copies that have a manifest file.
+    pub(super) saved_manifests: BTreeSet<Root>,
     pub(super) pending_offers: BTreeMap<CommandId, PendingOffer>,
     /// The downloads whose files are being made durable, each with the reads that wait until those can be served.
     pub(super) deferred_reads: BTreeMap<Root, Vec<(Ticket, ReadRange)>>,

@@ -66,6 +66,7 @@ pub(super) fn open(
     let trashed_offers = home.trash().mirrored_offers(&home.mirror_path(&pool.to_string()));
     let mut daemon = PoolDaemon {
         trashed_offers,
+        saved_manifests: Default::default(),
         home,
         pool,
         pool_name,
@@ -93,6 +94,7 @@ pub(super) fn open(
     if let Err(error) = daemon.open.enable_mirror(daemon.home.mirror_path(&pool.to_string())) {
         daemon.open.warn(format!("the pool's files are not mirrored: {error}"));
     }
+    daemon.load_mirror_manifests();
     served.iter().for_each(|(root, source)| daemon.share_file_times(*root, source));
     daemon.downloads.resume(&daemon.open);
     if is_store_lost {

@@ -250,7 +250,9 @@ impl OpenPool {
             {
                 root
             }
-            Err(error) => return caller.answer(Err(offer_versions::explain_replacement(self.peer(), offer, error))),
+            Err(error) => {
+                return caller.answer(Err(offer_versions::explain_replacement(self.peer(), offer, error, |_| None)));
+            }
         };
         let (peer, me) = (&self.machine.peer, self.machine.peer.device_id());
         let mut own = peer.offers();

@@ -206,6 +206,15 @@ impl Downloads {
         }
     }
 
+    /// Returns the manifests of the mirror's copies that have no record of their own. The driver must store them.
+    #[doc(hidden)]
+    pub fn unrecorded_mirror_manifests(&self, open: &OpenPool) -> BTreeMap<Root, Arc<Manifest>> {
+        let is_recorded =
+            |root| self.manager.record(root).is_some_and(|it| open.is_mirrored(it) && it.manifest.is_some());
+        let all = open.mirror.iter().flat_map(|it| &it.manifests);
+        all.filter(|(root, _)| !is_recorded(**root)).map(|(root, manifest)| (*root, manifest.clone())).collect()
+    }
+
     /// Returns the user's downloads that a mirror serves in place of its own.
     #[doc(hidden)]
     pub fn standing_in_for_mirror(&self, open: &OpenPool) -> BTreeSet<Root> {
@@ -288,8 +297,9 @@ impl Downloads {
         let only_match = matching.next().filter(|_| matching.next().is_none());
         let new = only_match
             .and_then(|(root, record)| Some((self.current_version(open, root, record)?, record.options.clone())));
+        let copy_of = |root| open.mirror.as_ref()?.folder_of_whole_copy(root);
         let ((id, offer), options) =
-            new.ok_or_else(|| offer_versions::explain_replacement(open.peer(), prefix, error))?;
+            new.ok_or_else(|| offer_versions::explain_replacement(open.peer(), prefix, error, copy_of))?;
         Ok((Offer::new(open.peer(), id, offer), Some(options)))
     }
 

@@ -1,7 +1,7 @@
 //! A mirror: downloads the pool's offers unasked, so that this device serves them while their authors are away.
 //!
 //! Each offer gets a subfolder of the mirror's folder, and a download belongs to the mirror if its destination is that
-//! subfolder. So the download records are the only state besides the limit, and the user's own downloads are never evicted.
+//! subfolder. So the user's own downloads are never evicted. One of them may take a record over; the copy then needs its manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
@@ -63,6 +63,10 @@ impl Mirror {
 
     fn folder_of(&self, root: Root) -> PathBuf {
         self.folder.join(root.to_string())
+    }
+
+    pub(super) fn folder_of_whole_copy(&self, root: Root) -> Option<PathBuf> {
+        (self.on_disk.contains(&root) && !self.unfinished.contains(&root)).then(|| self.folder_of(root))
     }
 
     /// Compares only `mirror/POOL`, since the home may have been restored or moved elsewhere.

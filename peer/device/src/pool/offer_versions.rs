@@ -1,5 +1,7 @@
 //! Past offers, their later versions, and the earlier downloads that a download builds on.
 
+use std::path::PathBuf;
+
 use rockpool_peer_core::downloads::{DownloadManager, DownloadRecord, Replace};
 use rockpool_peer_core::{EntryId, FileOffer, Kind, Manifest, Peer, Root};
 
@@ -60,13 +62,21 @@ pub(super) fn has_unread_version(peer: &Peer, root: Root, record: &DownloadRecor
 }
 
 /// Adds the newest version's id to the error for an offer that was not found because it has been replaced.
-pub(super) fn explain_replacement(peer: &Peer, prefix: &str, error: ApiError) -> ApiError {
+pub(super) fn explain_replacement(
+    peer: &Peer,
+    prefix: &str,
+    error: ApiError,
+    mirror_copy: impl Fn(Root) -> Option<PathBuf>,
+) -> ApiError {
     let prefix = prefix.to_ascii_lowercase();
     let old = all_offers(peer).find(|(_, it)| !prefix.is_empty() && it.manifest_root.to_string().starts_with(&prefix));
     let new = old.and_then(|(id, _)| later_versions(peer, id).last()).filter(|id| is_open(peer, *id));
     match new.and_then(|id| peer.log().offer(id)).map(|offer| offer.manifest_root.to_string()) {
         Some(new) => {
-            ApiError::new(error.code, format!("the files of {prefix:.12} changed; the new version is {new:.12}"))
+            let mut text = format!("the files of {prefix:.12} changed; the new version is {new:.12}");
+            let copy = old.and_then(|(_, it)| mirror_copy(it.manifest_root));
+            text.extend(copy.map(|folder| format!(". The mirror still has the old files in {}", folder.display())));
+            ApiError::new(error.code, text)
         }
         None => error,
     }

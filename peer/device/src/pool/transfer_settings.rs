@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use rockpool_peer_core::downloads::DownloadRecord;
-use rockpool_peer_core::{Command, EntryId, Recipient, Root, TransferCommand};
+use rockpool_peer_core::{Command, EntryId, Manifest, Recipient, Root, TransferCommand};
 use rockpool_proto::DeviceId;
 
 use super::caller::Caller;
@@ -120,6 +120,13 @@ impl OpenPool {
     pub fn set_mirror_folders(&mut self, roots: BTreeSet<Root>) {
         if let Some(mirror) = &mut self.mirror {
             mirror.on_disk = roots;
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn add_mirror_manifest(&mut self, manifest: Manifest) {
+        if let Some(mirror) = &mut self.mirror {
+            mirror.manifests.insert(manifest.root(), manifest.into());
         }
     }
 

@@ -155,3 +155,15 @@ async fn other_content_with_the_same_size_and_time_is_a_new_version() {
         wait_for_file(&bob, "in/doc", text).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_names_the_old_files_while_it_lacks_their_new_version() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(10_000) }).await.unwrap();
+    let old = send_text_file(&ann, "notes", "short").await;
+    wait_for_mirrored(&bob, 1).await;
+    let new = send_text_file(&ann, "notes", &"long".repeat(10_000)).await;
+    wait_until(async || bob.offers().await.iter().map(|it| &it.id).eq([&new])).await;
+    bob.expect(&["get", &old], 3, &["still has the old files", &old]).await;
+}

@@ -210,7 +210,10 @@ fn mirror_keeps_its_own_copy_of_what_its_user_accepts() -> Result<()> {
     }
     let _at_bob = bob.open(POOL)?;
     wait_until("the accepted files", DEADLINE, || (0..6).all(|it| inbox.join(it.to_string()).exists()).then_some(()))?;
-    assert_eq!(files::fingerprints(&mirror).unwrap_or_default().len(), 6);
+    assert_eq!(
+        files::fingerprints(&mirror).unwrap_or_default().keys().filter(|it| it.extension().is_none()).count(),
+        6
+    );
     wait_until("the count", DEADLINE, || (bob.must(&["mirror", POOL]).ok()?["offers"] == 6).then_some(()))
 }
 

@@ -116,3 +116,55 @@ fn mirror_keeps_a_file_that_a_removed_member_retracts() -> Result<()> {
     pools(&ann)?;
     wait_until("the offer and its copy", DEADLINE, || lists(1).and(is_mirrored())).map(drop)
 }
+
+#[test]
+fn mirror_serves_its_copy_again_when_an_accepted_version_proves_to_be_a_removed_members() -> Result<()> {
+    let (mut scene, folder) = (Scene::new()?, tempfile::tempdir()?);
+    let [ann, bob, cat] = scene.pool_of(["ann", "bob", "cat"])?;
+    let [path, inbox, got] = ["photo", "in", "got"].map(|name| folder.path().join(name));
+    let send = |text: &str| {
+        std::fs::write(&path, text)?;
+        let open = [bob.open("reef")?, cat.open("reef")?];
+        cat.must(&["mirror", "reef", "--disk", "1MB"])?;
+        wait_until("the rule", DEADLINE, || cat.must(&["accept", "bob", "--to", &inbox.to_string_lossy()]).ok())?;
+        let offer = bob.must(&["send", &path.to_string_lossy()])?;
+        wait_until(text, DEADLINE, || {
+            let is_alone = cat.must(&["downloads"]).ok()?.as_array()?.len() == 1;
+            (is_alone && std::fs::read_to_string(inbox.join("photo")).ok()? == text).then_some(())
+        })?;
+        cat.must(&["mirror", "reef"])?;
+        for (device, mut open) in [&bob, &cat].into_iter().zip(open) {
+            device.must(&["close"])?;
+            open.process.wait(DEADLINE)?;
+        }
+        anyhow::Ok(offer)
+    };
+    let offer = send("the last copy")?;
+    scene.back_up()?;
+    ann.must(&["pool", "remove", "reef", "bob", "--yes"])?;
+    scene.restore()?;
+    send("defaced")?;
+
+    let _open = [ann.open("reef")?, cat.open("reef")?];
+    let get = ["get", offer["id"].as_str().context("an id")?, "--to", &got.to_string_lossy()];
+    wait_until("the download", DEADLINE, || ann.must(&get).ok())?;
+    assert_eq!(std::fs::read_to_string(got.join("photo"))?, "the last copy");
+    Ok(())
+}
+
+#[test]
+fn online_member_fetches_a_spare_devices_revocation_before_its_idle_poll() -> Result<()> {
+    let scene = Scene::new()?;
+    let ([ann, bob], spare) = (scene.pool_of(["ann", "bob"])?, scene.device("spare")?);
+    spare.link(&bob)?;
+    let _at_ann = ann.open("reef")?;
+    ann.must(&["say", "online"])?;
+    spare.must(&["device", "revoke", bob.must(&["whoami"])?["device_id"].as_str().context("an id")?])?;
+    // These are what a device returns to a restored cluster.
+    let commits = |device: &Device| {
+        let mut paths = std::fs::read_dir(&device.home).ok()?.flatten().map(|it| it.path());
+        std::fs::read(paths.find(|path| path.extension().is_some_and(|it| it == "commits"))?).ok()
+    };
+    let half_the_poll = std::time::Duration::from_secs(30);
+    wait_until("the commit", half_the_poll, || commits(&ann)?.starts_with(&commits(&spare)?).then_some(()))
+}
