@@ -28,7 +28,7 @@ pub(super) struct MirrorArgs {
     /// The disk space to fill, such as 500MB or 20GB. Once a new offer has arrived, the oldest beyond it go to the trash
     #[arg(long, value_name = "SIZE", value_parser = parse_disk_limit)]
     disk: Option<u64>,
-    /// Stop, and delete the mirrored files
+    /// Stop, and delete the mirrored files, also those in the trash
     #[arg(long, conflicts_with = "disk")]
     off: bool,
 }
@@ -54,6 +54,7 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
         ensure_trusted(&cluster, &pool, false).await?;
         open::spawn_background_daemon(context, &pool, None).await?;
     }
+    let deleted = if args.off { ". Its mirrored files are deleted, also from the trash" } else { "" };
     let Some(mut local) = connect_if_open(context, &pool.pool_id).await? else {
         let folder = home.mirror_path(&pool.pool_id);
         if args.off
@@ -67,7 +68,7 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
             Some(limit) => {
                 say!("{name} is mirrored within {} while it is open, which it is not", print::format_bytes(limit))
             }
-            None => say!("{name} is not mirrored"),
+            None => say!("{name} is not mirrored{deleted}"),
         });
         return Ok(());
     };
@@ -78,7 +79,7 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
     let mut value = json!(mirror);
     value["open"] = true.into();
     context.print(&value, |_| {
-        let Some(limit) = mirror.disk_bytes else { return say!("{name} is not mirrored") };
+        let Some(limit) = mirror.disk_bytes else { return say!("{name} is not mirrored{deleted}") };
         say!("{name} is open, and mirrored in {}", print::format_path(&mirror.folder));
         let (used, limit) = (print::format_bytes(mirror.used_bytes), print::format_bytes(limit));
         say!("offers  {} kept, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);

@@ -24,14 +24,17 @@ impl PoolDaemon {
             let text = format!("cannot make {}: {error}", to.display());
             return call.caller.answer(Err(ApiError::new(ErrorCode::Disk, text)));
         }
-        match call.request {
-            Request::Mirror { disk_bytes: None } => self.update_mirror(),
-            Request::Mirror { disk_bytes: Some(0) } => {
-                self.delete_from_trash(self.home.mirror_path(&self.pool.to_string()))
-            }
-            _ => {}
+        if matches!(call.request, Request::Mirror { disk_bytes: None }) {
+            self.update_mirror();
         }
-        let Some((request, caller)) = self.open.handle_call(call, self.downloads.manager().running()) else { return };
+        let ends_mirror = matches!(call.request, Request::Mirror { disk_bytes: Some(0) });
+        let file_request = self.open.handle_call(call, self.downloads.manager().running());
+        if ends_mirror {
+            // Copies without a record of their own leave through the trash.
+            self.update_mirror();
+            self.delete_from_trash(self.home.mirror_path(&self.pool.to_string()));
+        }
+        let Some((request, caller)) = file_request else { return };
         let (open, downloads) = (&self.open, &mut self.downloads);
         match request {
             FileRequest::Send { paths, portable, to } => {

@@ -51,11 +51,11 @@ impl PoolDaemon {
     fn save_mirror_manifests(&mut self) {
         let folder = self.home.mirror_path(&self.pool.to_string());
         let path_of = |root: Root| folder.join(format!("{root}.{MANIFEST_EXTENSION}"));
-        let needed = self.downloads.unrecorded_mirror_manifests(&self.open);
+        let Some(needed) = self.open.mirror_manifests() else { return };
         for root in self.saved_manifests.extract_if(.., |root| !needed.contains_key(root)) {
             let _ = fs::remove_file(path_of(root));
         }
-        for (root, manifest) in needed {
+        for (&root, manifest) in needed {
             // After a failure, the next update tries again.
             if self.saved_manifests.insert(root) && fs::write(path_of(root), manifest.encoded()).is_err() {
                 self.saved_manifests.remove(&root);

@@ -101,7 +101,7 @@ pub(super) fn open(
         let path = daemon.home.store_path();
         let text = format!(
             "{} was missing or empty. The history returns as other devices come online; \
-             any mirrored files go to the trash",
+             mirrored files whose offers are missing go to the trash",
             path.display()
         );
         daemon.store_warning(daemon.open.now_ms(), &daemon.pool_name, text);

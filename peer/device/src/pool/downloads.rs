@@ -206,15 +206,6 @@ impl Downloads {
         }
     }
 
-    /// Returns the manifests of the mirror's copies that have no record of their own. The driver must store them.
-    #[doc(hidden)]
-    pub fn unrecorded_mirror_manifests(&self, open: &OpenPool) -> BTreeMap<Root, Arc<Manifest>> {
-        let is_recorded =
-            |root| self.manager.record(root).is_some_and(|it| open.is_mirrored(it) && it.manifest.is_some());
-        let all = open.mirror.iter().flat_map(|it| &it.manifests);
-        all.filter(|(root, _)| !is_recorded(**root)).map(|(root, manifest)| (*root, manifest.clone())).collect()
-    }
-
     /// Returns the user's downloads that a mirror serves in place of its own.
     #[doc(hidden)]
     pub fn standing_in_for_mirror(&self, open: &OpenPool) -> BTreeSet<Root> {
@@ -474,11 +465,12 @@ impl Downloads {
         Ok(Reply::Downloads(rows.collect()))
     }
 
-    /// Returns the record of a whole copy in the mirror.
+    /// Returns the record of a whole copy in the mirror, or of the user's download that has taken it over.
     fn mirror_copy(&self, open: &OpenPool, root: Root) -> Option<&DownloadRecord> {
-        self.manager
-            .record(root)
-            .filter(|it| open.is_mirrored(it) && it.seedable().is_some() && open.peer().serves_download(root))
+        let has_copy = open.mirror.as_ref().is_some_and(|it| it.folder_of_whole_copy(root).is_some());
+        self.manager.record(root).filter(|it| {
+            (has_copy || open.is_mirrored(it)) && it.seedable().is_some() && open.peer().serves_download(root)
+        })
     }
 
     fn request(&mut self, open: &OpenPool, request: Result<Request, ApiError>, caller: Caller) {
@@ -486,8 +478,9 @@ impl Downloads {
         match request {
             Ok(request) => {
                 self.mirrored.retain(|root, _| self.manager.record(*root).is_some_and(DownloadRecord::is_unfinished));
-                if let Request::Get { offer, .. } | Request::GetWith { offer, .. } = &request
+                if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request
                     && let Some(record) = self.mirror_copy(open, offer.root).cloned()
+                    && record.destination.folder != destination.folder
                 {
                     self.mirrored.insert(offer.root, record);
                 }

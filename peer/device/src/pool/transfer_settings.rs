@@ -1,8 +1,9 @@
 //! Handlers for the requests that set rate limits, and that choose which offers are downloaded unasked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use rockpool_peer_core::downloads::DownloadRecord;
 use rockpool_peer_core::{Command, EntryId, Manifest, Recipient, Root, TransferCommand};
@@ -121,6 +122,12 @@ impl OpenPool {
         if let Some(mirror) = &mut self.mirror {
             mirror.on_disk = roots;
         }
+    }
+
+    /// Returns the manifests of the mirror's copies. The driver stores them, since a copy can outlast its record.
+    #[doc(hidden)]
+    pub fn mirror_manifests(&self) -> Option<&BTreeMap<Root, Arc<Manifest>>> {
+        self.mirror.as_ref().map(|mirror| &mirror.manifests)
     }
 
     #[doc(hidden)]

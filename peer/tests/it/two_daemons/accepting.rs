@@ -167,3 +167,20 @@ async fn mirror_names_the_old_files_while_it_lacks_their_new_version() {
     wait_until(async || bob.offers().await.iter().map(|it| &it.id).eq([&new])).await;
     bob.expect(&["get", &old], 3, &["still has the old files", &old]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_alone_supplies_two_downloads_and_leaves_nothing_when_it_ends() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    let offer = send_text_file(&ann, "notes", "text").await;
+    wait_for_mirrored(&bob, 1).await;
+    ann.close().await;
+    for folder in ["one", "two"] {
+        bob.expect(&["get", &offer, "--to", folder, "--yes"], 0, &[]).await;
+        assert_eq!(list_files(&bob.folder().join(folder)), ["notes=text"]);
+    }
+    let Ok(Reply::Mirror(mirror)) = bob.send_request(Request::Mirror { disk_bytes: Some(0) }).await else { panic!() };
+    wait_until(async || fs::read_dir(&mirror.folder).into_iter().flatten().count() == 0).await;
+    wait_until(async || bob.run(&["trash"]).await.1.contains("is empty")).await;
+}

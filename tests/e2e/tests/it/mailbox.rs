@@ -165,6 +165,7 @@ fn mirror_serves_the_newest_offers_within_its_limit_while_their_author_is_away()
         wait_until(&format!("{names:?} in the mirror"), DEADLINE, || {
             let (mirror, paths) = (bob.must(&["mirror", POOL]).ok()?, files::fingerprints(&folder).ok()?);
             let mut held = Vec::from_iter(paths.keys().filter_map(|path| path.file_name()?.to_str()));
+            held.retain(|name| names.is_empty() || !name.ends_with(".manifest"));
             held.sort_unstable();
             (mirror["offers"] == names.len() && mirror["fetching"] == 0 && held == names).then_some(())
         })
