@@ -31,6 +31,7 @@
 //! The queries run inside the caller's transaction and have no effects outside it. Both the services and the
 //! coordinators use them. They use the cluster's own SQL, so every row can be inspected with `psql`.
 
+pub(crate) mod account_wait;
 pub mod accounts;
 pub mod audit;
 pub mod background_migrations;

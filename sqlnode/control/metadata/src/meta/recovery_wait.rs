@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use rockpool_proto::limits::RECOVERY_WAIT_SECONDS;
 use rockpool_proto::meta::v1::RecoveryWait;
-use rockpool_proto::{DeviceId, PoolId};
+use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_trust::Ledger;
 
 use super::{accounts, pools, restore};
@@ -17,6 +17,16 @@ const NAMED_DEVICES_MAX: usize = 5;
 /// Records that a device has no commit that the cluster lacks. The pool's first report starts the timeout, so a pool
 /// that nobody uses loses none of its wait. Returns whether the pool was waiting.
 pub(crate) fn record_report(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<bool, DbError> {
+    if !start_timeout(tx, pool)? {
+        return Ok(false);
+    }
+    let sql = "INSERT INTO meta.returned_devices (pool_id, device_id) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+    tx.execute(sql, &[uuid(&pool.0), uuid(&device.0)])?;
+    Ok(true)
+}
+
+/// Starts a waiting pool's timeout, unless it runs. Returns whether the pool is waiting.
+pub(super) fn start_timeout(tx: &mut Tx<'_>, pool: PoolId) -> Result<bool, DbError> {
     let sql = "SELECT waits_until FROM meta.recovering_pools WHERE pool_id = $1";
     let Some(row) = tx.query_opt(sql, &[uuid(&pool.0)])? else { return Ok(false) };
     let until_us = tx.now_us().max(tx.trusted_us()).saturating_add(RECOVERY_WAIT_SECONDS.cast_signed() * 1_000_000);
@@ -25,8 +35,6 @@ pub(crate) fn record_report(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> 
         let sql = "UPDATE meta.recovering_pools SET waits_until = $2 WHERE pool_id = $1";
         tx.execute(sql, &[uuid(&pool.0), time(until_us)])?;
     }
-    let sql = "INSERT INTO meta.returned_devices (pool_id, device_id) VALUES ($1, $2) ON CONFLICT DO NOTHING";
-    tx.execute(sql, &[uuid(&pool.0), uuid(&device.0)])?;
     Ok(true)
 }
 
@@ -62,15 +70,24 @@ pub(crate) fn remaining(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
     Ok(Some(RecoveryWait { devices, and_more, seconds_left }))
 }
 
+/// Returns the account's devices that were logged in at the restore, and have not connected since.
+pub(super) fn absent_devices(
+    tx: &mut Tx<'_>,
+    restore: restore::Restore,
+    account: AccountId,
+) -> Result<Vec<DeviceId>, DbError> {
+    let sql = "SELECT device_id FROM meta.sessions \
+               WHERE account_id = $1 AND ended_at IS NULL AND access_expires_at <= $2 AND refresh_expires_at > $2";
+    let rows = tx.query(sql, &[uuid(&account.0), time(restore.at_us.min(tx.now_us()))])?;
+    rows.iter().map(|row| row.uuid(0).map(DeviceId)).collect()
+}
+
 /// Names members' devices that have never opened the pool, nor connected since the restore. One may have revoked another.
 fn absent_spare_devices(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<Vec<String>, DbError> {
     let Some(restore) = restore::latest(tx)? else { return Ok(Vec::new()) };
-    let sql = "SELECT device_id FROM meta.sessions \
-               WHERE account_id = $1 AND ended_at IS NULL AND access_expires_at <= $2 AND refresh_expires_at > $2";
     let mut names = Vec::new();
     for account in ledger.people().keys() {
-        for row in tx.query(sql, &[uuid(&account.0), time(restore.at_us.min(tx.now_us()))])? {
-            let device = DeviceId(row.uuid(0)?);
+        for device in absent_devices(tx, restore, *account)? {
             if !ledger.admits(device) {
                 names.extend(name_if_awaited(tx, pool, device)?);
             }

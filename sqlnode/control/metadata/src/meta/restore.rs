@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   system.settings 'restore'   a random id and the time of the latest restore
+//!   ... 'accounts_wait'         a copy, which the operator deletes to end the accounts' wait
 //!   meta.recovering_pools       the pools that accept no new commits yet; `meta.returned_devices` has who has reported
 //!   meta.deleted_pools          tombstones, so that a device cannot return a pool that was deleted
 //! ```
@@ -47,7 +48,7 @@ pub(super) fn epoch_floor(tx: &mut Tx<'_>) -> Result<u64, DbError> {
 /// the restore, and makes each pool with a ledger wait for its devices.
 pub async fn mark(database: &dyn Backend, now_us: i64) -> Result<(), DbError> {
     let row = [Value::bytes(database.environment().random::<16>()), time(now_us)];
-    let sql = "INSERT INTO system.settings (name, value, changed_at) VALUES ('restore', $1, $2) \
+    let sql = "INSERT INTO system.settings (name, value, changed_at) VALUES ('restore', $1, $2), ('accounts_wait', $1, $2) \
                ON CONFLICT (name) DO UPDATE SET value = excluded.value, changed_at = excluded.changed_at";
     database.transaction(|tx| tx.execute(sql, &row)).await?;
 

@@ -134,14 +134,16 @@ pub(super) fn ensure_device(
     Ok(id)
 }
 
-/// Queues the revocation of a device, if it is an unrevoked device of the account.
+/// Queues the revocation of a device, if it is the account's and was not revoked earlier.
 pub(super) fn revoke_own_device(
     tx: &mut Tx<'_>,
     account: AccountId,
     (id, at_us): (DeviceId, i64),
     effects: &mut Effects,
 ) -> Result<(), DbError> {
-    if accounts::device(tx, id)?.is_some_and(|device| device.account == account && device.revoked_at_us.is_none()) {
+    if accounts::device(tx, id)?
+        .is_some_and(|device| device.account == account && device.revoked_at_us.is_none_or(|us| us > at_us))
+    {
         super::restore::discard_late(tx, None, id, at_us)?;
         effects.to_revoke.push((id, at_us));
     }
@@ -174,6 +176,7 @@ pub(crate) fn apply_ticket(
         accounts::set_password(tx, id, &hash)?;
         let sql = "UPDATE meta.credentials SET changed_at = $2 WHERE account_id = $1";
         tx.execute(sql, &[uuid(&id.0), time(password.changed_at_us)])?;
+        end_logins_by_old_password(tx, id, effects)?;
     }
     // This precedes the placeholders, which would otherwise count as linked.
     for device in ticket.device.iter().chain(&ticket.ended) {
@@ -189,6 +192,21 @@ pub(crate) fn apply_ticket(
         }
     }
     Ok(id)
+}
+
+/// Ends the sessions that began after the restore and rest on a password alone, since that was outdated.
+fn end_logins_by_old_password(tx: &mut Tx<'_>, account: AccountId, effects: &mut Effects) -> Result<(), DbError> {
+    let Some(restore) = super::restore::latest(tx)? else { return Ok(()) };
+    for login in sessions::list_logins(tx, account)? {
+        if login.ended_at_us.is_none()
+            && login.at_us > restore.at_us
+            && unlinked_devices::is_unlinked(tx, login.device)?
+        {
+            sessions::end_all(tx, login.device, "password")?;
+            effects.logged_out.extend(super::presence::withdraw(tx, login.device, |_| true)?);
+        }
+    }
+    Ok(())
 }
 
 /// Ends a device's session unless it is later than the one that the ticket reports as ended, and records that one, so

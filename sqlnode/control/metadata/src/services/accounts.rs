@@ -16,7 +16,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::model::Caller;
 use crate::meta::passwords::{ClientClass, PasswordHash};
 use crate::meta::presence::EndedPresence;
-use crate::meta::{accounts, guests, passkeys, presence, sessions, unlinked_devices, validate};
+use crate::meta::{account_wait, accounts, guests, passkeys, presence, sessions, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -35,6 +35,12 @@ impl Accounts for Services {
         let is_new = *new != *validate::password(&request.password).map_err(DbError::from)?;
         let changed = self.database().transaction(|tx| {
             confirm_password(tx, &caller, &checked)?;
+            if is_new || request.end_other_sessions {
+                account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
+            } else if account_wait::awaited(tx, &self.shared.ledgers, caller.account)?.is_some() {
+                // A later date on this password would keep a lost one from returning.
+                return Ok((0, Vec::new()));
+            }
             accounts::set_password(tx, caller.account, &hash)?;
             if is_new {
                 passkeys::delete_all(tx, caller.account)?;
@@ -69,6 +75,7 @@ impl Accounts for Services {
         request: Request<wire::DeleteAccountRequest>,
     ) -> Result<Response<wire::DeleteAccountReply>, Status> {
         let caller = self.authenticate_for(CallKind::Password, request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let (metadata, _, request) = request.into_parts();
         let checked = self.verify_password(&caller, &request.password).await?;
         // Before deleting the account, check that it may leave each of its pools, so that a refusal changes nothing.

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use super::Services;
 use crate::coordinators::EndReason;
 use crate::database::{DbError, Tx, time, uuid};
-use crate::meta::{accounts, passkeys, presence, sessions, validate};
+use crate::meta::{account_wait, accounts, passkeys, presence, sessions, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -49,6 +49,9 @@ impl Devices for Services {
             let mut device = accounts::own_device(tx, caller.account, id)?;
             if device.revoked_at_us.is_some() {
                 return Ok((device, None, Vec::new()));
+            }
+            if id != caller.device {
+                account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
             }
             device.revoked_at_us = Some(tx.now_us());
             let withdrawn = revoke_device(tx, id)?;

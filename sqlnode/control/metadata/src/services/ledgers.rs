@@ -20,7 +20,8 @@ use crate::meta::pool_names;
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
 use crate::meta::{
-    accounts, ledgers, mailbox, membership, recovery_wait, restrictions, stored_messages, unlinked_devices, validate,
+    account_wait, accounts, ledgers, mailbox, membership, recovery_wait, restrictions, stored_messages,
+    unlinked_devices, validate,
 };
 use crate::rate_limits::CallKind;
 
@@ -40,6 +41,9 @@ impl Ledgers for Services {
                 let mut ledger = Arc::unwrap_or_clone(self.load_ledger(tx, pool)?);
                 if let Some(refusal) = recovery_wait::refuse_commit(tx, pool, &ledger, caller.device)? {
                     return Ok(Err(refusal));
+                }
+                if changes_who_has_the_account(tx, &caller, commit)? {
+                    account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
                 }
                 ledgerless_pools::prepare_upgrade(tx, pool, caller.account, &mut ledger, commit)?;
                 unlinked_devices::check_commit(tx, &caller, &ledger, commit)?;
@@ -120,6 +124,15 @@ fn must_match_caller(tx: &mut Tx<'_>, caller: &Caller, commit: &Commit) -> Resul
     let account = accounts::account(tx, caller.account)?;
     let is_true = named == Some(&account.login_name).filter(|_| account.kind != AccountKind::Guest);
     is_true.then_some(()).ok_or_else(|| rule_violation_error(RuleViolation::NameTaken))
+}
+
+/// Returns whether a commit would make a password-only login a linked device, or revoke another device that is still valid.
+fn changes_who_has_the_account(tx: &mut Tx<'_>, caller: &Caller, commit: &Commit) -> Result<bool, DbError> {
+    let revoked = match commit.act() {
+        Action::Revoke(other) if *other != caller.device => accounts::device(tx, *other)?,
+        _ => None,
+    };
+    Ok(revoked.is_some_and(|it| it.revoked_at_us.is_none()) || unlinked_devices::is_unlinked(tx, caller.device)?)
 }
 
 fn apply_changes(tx: &mut Tx<'_>, pool: PoolId, changes: &[LedgerChange]) -> Result<Vec<EndedPresence>, DbError> {

@@ -28,6 +28,7 @@ impl Links for Services {
 
     async fn answer(&self, request: Request<wire::LinkStep>) -> StateReply {
         let caller = self.authenticate_for(CallKind::ConfirmLink, request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         self.database().transaction(|tx| unlinked_devices::must_be_trusted(tx, caller.account, caller.device)).await?;
         self.advance_link(LinkParty::Sponsor(caller.device), HandshakeStep::Answer, request.get_ref(), None).await
     }

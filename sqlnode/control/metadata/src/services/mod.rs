@@ -204,6 +204,12 @@ impl Services {
         Ok(caller)
     }
 
+    /// Refuses a change that a revocation would not undo, while a restore may have lost one.
+    async fn must_not_wait(&self, caller: &Caller) -> Result<(), DbError> {
+        let ledgers = &self.shared.ledgers;
+        self.database().transaction(|tx| crate::meta::account_wait::must_be_over(tx, ledgers, caller.account)).await
+    }
+
     fn charge_rate_limit(&self, call: CallKind, account: AccountId, device: DeviceId) -> Result<(), DbError> {
         let now = self.database().environment().wall_time();
         Ok(self.coordinators().rate_limits().charge_call(now, call, account, device)?)

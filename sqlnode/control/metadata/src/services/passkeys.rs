@@ -33,6 +33,7 @@ impl Passkeys for Services {
 
     async fn register(&self, request: Request<wire::RegisterPasskeyRequest>) -> ListReply {
         let caller = self.authenticate(request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let request = request.into_inner();
         let name = validate::display_name("passkey's name", &request.name)?;
         self.challenger().verify_challenge(self.database().environment().now_us(), &request.challenge)?;
@@ -90,6 +91,7 @@ impl Passkeys for Services {
 
     async fn remove(&self, request: Request<wire::RemovePasskeyRequest>) -> ListReply {
         let caller = self.authenticate(request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let removed = self.database().transaction(|tx| {
             let key = [credential_id_hash(&request.get_ref().credential_id), uuid(&caller.account.0)];
             if tx.execute("DELETE FROM meta.passkeys WHERE id_hash = $1 AND account_id = $2", &key)? == 0 {

@@ -21,7 +21,7 @@ use crate::meta::pool_names;
 use crate::meta::pools::{change_settings, member_count, members, must_belong, pool_of, role_of, settings};
 use crate::meta::presence::EndedPresence;
 use crate::meta::restrictions::{self, Quota, Subject};
-use crate::meta::{guests, mailbox, membership, rights, validate};
+use crate::meta::{account_wait, guests, mailbox, membership, rights, validate};
 use crate::rate_limits::CallKind;
 
 /// Default lifetime of an invite.
@@ -204,7 +204,11 @@ impl Pools for Services {
         let (pool, wanted) = (parse_pool_id(&request.pool_id)?, request.settings.unwrap_or_default());
         let changed = self.database().transaction(|tx| {
             rights::change_settings(must_belong(tx, pool, caller.account)?)?;
-            let to = settings(tx, pool)?.changed(&wanted, tx.now_us());
+            let from = settings(tx, pool)?;
+            let to = from.changed(&wanted, tx.now_us());
+            if to.retention.is_some_and(|new| from.retention.is_none_or(|old| new.keep_seconds < old.keep_seconds)) {
+                account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
+            }
             change_settings(tx, pool, to)?;
             if mailbox::has_records(tx, pool)? {
                 let ledger = self.load_ledger(tx, pool)?;

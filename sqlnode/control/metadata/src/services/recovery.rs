@@ -29,6 +29,7 @@ impl Recovery for Services {
         request: Request<wire::RegisterRecoveryRequest>,
     ) -> Result<Response<wire::RegisterRecoveryReply>, Status> {
         let caller = self.authenticate_for(CallKind::Password, request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let request = request.into_inner();
         let key = AccountKey(validate::bytes("account's key", &request.account_key)?);
         let recovery_key: [u8; 32] = validate::bytes("recovery key", &request.recovery_key)?;

@@ -18,7 +18,7 @@ use crate::meta::presence::EndedPresence;
 use crate::meta::resumed_sessions::{self, Resumption};
 use crate::meta::returned_accounts::{self, Effects};
 use crate::meta::returned_commits::{self, Appended};
-use crate::meta::{accounts, ledgers, pools, recovery_wait, restore, session_tickets, validate};
+use crate::meta::{account_wait, accounts, ledgers, pools, recovery_wait, restore, session_tickets, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -30,6 +30,7 @@ impl Resync for Services {
         let caller = self.authenticate(request.metadata()).await?;
         let previous = self.shared.tickets.open(&request.get_ref().ticket);
         let issued = self.transaction_with_effects(|tx, effects| {
+            account_wait::start_timeouts(tx, caller.account)?;
             if let Some(previous) = &previous
                 && restore::latest(tx)?.is_some_and(|restore| previous.restore_id != restore.id[..])
             {
@@ -139,6 +140,7 @@ impl Resync for Services {
                 let text = "Only an owner can end the pool's wait for its devices. Ask one, or the cluster's operator.";
                 return Err(Refusal::new(RefusalKind::Forbidden, text).into());
             }
+            account_wait::must_have_own_devices(tx, pool, caller.account)?;
             restore::end_wait(tx, pool)
         });
         ended.await?;

@@ -17,7 +17,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::restrictions::{self, Subject};
 use crate::meta::retractions::{self, EntryHash, Retraction};
 use crate::meta::stored_messages::{self, MessageId};
-use crate::meta::{accounts, convert, held_retractions, pools, restore, unlinked_devices, validate};
+use crate::meta::{account_wait, accounts, convert, held_retractions, pools, restore, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 type ReplyResult<T> = Result<Response<T>, Status>;
@@ -59,6 +59,12 @@ impl Kept for Services {
         let account = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?.account;
         let id = parse_message_id(request.get_ref())?;
         let left = self.database().transaction(|tx| {
+            // Devices delete unasked what a former member has retracted.
+            if let Some(author) = crate::meta::accounts::device(tx, id.device)?
+                && crate::meta::pools::role_of(tx, id.pool, author.account)?.is_some()
+            {
+                account_wait::must_be_over(tx, &self.shared.ledgers, account)?;
+            }
             stored_messages::delete_saved(tx, account, id)?;
             read_saved_quota(tx, account)
         });

@@ -98,3 +98,52 @@ fn device_without_a_ticket_returns_by_its_key_or_a_commit_or_is_told_what_to_do(
     assert_eq!((pools(&bob)?, pools(&ann)?), (vec!["reef".to_owned()], vec!["reef".to_owned()]));
     wait_recovered(&phone)
 }
+
+#[test]
+fn revoked_device_that_returns_first_keeps_no_hold_on_the_account() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let ([ann], stolen, thiefs) = (scene.pool_of(["ann"])?, scene.device("stolen")?, scene.device("thief's")?);
+    stolen.link(&ann)?;
+    stolen.must(&["pool", "members", "reef"])?;
+    scene.back_up()?;
+    ann.must(&["device", "revoke", "stolen"])?;
+    ann.must_with(&["password"], &format!("{PASSWORD}\n{NEW_PASSWORD}\n"))?;
+    scene.restore()?;
+
+    let attempts = [
+        scene.device("linked")?.link(&stolen),
+        stolen.must(&["device", "revoke", &ann.name]),
+        stolen.must(&["pool", "resume", "reef", "--yes"]),
+        stolen.must(&["pool", "settings", "reef", "--keep", "12h", "--yes"]),
+        stolen.must_with(&["account", "recovery-key", "--password-file", "-"], &format!("{PASSWORD}\n")),
+        stolen.must_with(&["password"], &format!("{PASSWORD}\na thief's horse battery\n")),
+    ];
+    for attempt in attempts {
+        assert!(format!("{attempt:?}").contains("your account waits"), "{attempt:?}");
+    }
+    thiefs.log_in("ann", PASSWORD)?;
+
+    scene.device("new")?.link(&ann)?;
+    must_fail(&stolen, &["whoami"], "revoked")?;
+    must_fail(&thiefs, &["whoami"], "has ended")
+}
+
+#[test]
+fn account_waits_for_other_members_until_the_operator_or_a_day_ends_it() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let [ann, _bob] = scene.pool_of(["ann", "bob"])?;
+    scene.back_up()?;
+    for statement in [
+        "DELETE FROM system.settings WHERE name = 'accounts_wait'",
+        "UPDATE system.settings SET changed_at = changed_at + interval '25 hours' WHERE name = 'restore'",
+    ] {
+        scene.restore()?;
+        let print_key =
+            || ann.must_with(&["account", "recovery-key", "--password-file", "-"], &format!("{PASSWORD}\n"));
+        ann.must(&["pool", "resume", "reef", "--yes"])?;
+        assert!(format!("{:?}", print_key()).contains("such as bob/"));
+        scene.sql(statement)?;
+        print_key()?;
+    }
+    Ok(())
+}
