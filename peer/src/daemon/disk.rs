@@ -39,7 +39,20 @@ impl PoolDaemon {
         });
     }
 
+    fn save_displaced_downloads(&mut self) {
+        while let Some((key, record)) = self.downloads.poll_displaced() {
+            let (store, pool) = (self.storage.store.clone(), self.pool);
+            self.storage.workers.in_order(move || {
+                if let Err(error) = store.put_displaced_download(pool, key, record) {
+                    tracing::warn!(%error, "cannot store where an earlier download is");
+                }
+            });
+        }
+    }
+
     pub(super) fn disk_action(&mut self, action: DiskAction) {
+        // This must precede the write that replaces their records.
+        self.save_displaced_downloads();
         let (loop_events, pool) = (self.loop_events.clone(), self.pool);
         match action {
             DiskAction::Write { root, ticket, range } => {
@@ -129,8 +142,9 @@ impl PoolDaemon {
             JobOutput::Completed { source, locations, paths, renamed, replaced } => {
                 source.into_iter().for_each(|source| self.storage.serve_download(root, source));
                 for old in replaced {
-                    self.storage.forget_source(old);
-                    self.downloads.retire(&self.open, old);
+                    if self.downloads.retire_replaced(&self.open, old, root) {
+                        self.storage.forget_source(old);
+                    }
                 }
                 self.downloads.set_paths(root, paths, renamed);
                 Outcome::Completed(locations)

@@ -180,7 +180,9 @@ pub(super) fn load(
             restored.seeds.push(manifest.clone());
         }
     }
-    let downloads = Downloads::new(downloads).following_versions();
+    let downloads = Downloads::new(downloads)
+        .following_versions()
+        .with_displaced(store.displaced_downloads(pool).map_err(store_error)?);
     Ok(LoadedState {
         home,
         pool,

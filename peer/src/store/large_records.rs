@@ -10,7 +10,7 @@ use rockpool_proto::PoolId;
 
 use super::error::Result;
 use super::record::{DownloadRecord, OfferRecord, SourceRecord};
-use super::{DOWNLOADS_TABLE, OFFERS_TABLE, Store, pool_key};
+use super::{DISPLACED_TABLE, DOWNLOADS_TABLE, OFFERS_TABLE, Store, pool_key};
 
 /// The field number of [`OfferRecord::sources`].
 const OFFER_SOURCES_TAG: u32 = 2;
@@ -28,6 +28,16 @@ impl Store {
     ) -> Result<()> {
         let encoded = encode_offer(manifest.encoded(), sources);
         self.write_rows(OFFERS_TABLE, [(pool_key(pool, &counter.to_be_bytes()), Some(encoded))])
+    }
+
+    pub(crate) fn put_displaced_download(
+        &self,
+        pool: PoolId,
+        (number, root): (u64, Root),
+        record: Option<ManagedRecord>,
+    ) -> Result<()> {
+        let key = pool_key(pool, &[&number.to_be_bytes()[..], &root.0].concat());
+        self.write_rows(DISPLACED_TABLE, [(key, record.map(encode_download))])
     }
 
     pub(crate) fn put_managed_download(&self, pool: PoolId, root: Root, record: ManagedRecord) -> Result<()> {

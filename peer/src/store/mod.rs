@@ -6,6 +6,7 @@
 //! | `members` | pool, account | an encoded `Member`, so that old entries verify while the cluster is unreachable |
 //! | `offers` | pool, counter of our own entry | [`OfferRecord`]: the file locations of this device's offer |
 //! | `downloads` | pool, manifest root | [`DownloadRecord`]: destination and progress |
+//! | `displaced` | pool, sequence number, manifest root | a finished [`DownloadRecord`] that one of another folder has replaced |
 //! | `roots` | path | [`RootRecord`]: a file's cached hash and metadata |
 //! | `facts` | name | single values, such as the format version and each pool's name |
 //!
@@ -26,6 +27,7 @@ mod scrub;
 mod view;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
@@ -57,6 +59,7 @@ type Table = TableDefinition<'static, &'static [u8], &'static [u8]>;
 const MEMBERS_TABLE: Table = TableDefinition::new("members");
 const OFFERS_TABLE: Table = TableDefinition::new("offers");
 const DOWNLOADS_TABLE: Table = TableDefinition::new("downloads");
+const DISPLACED_TABLE: Table = TableDefinition::new("displaced");
 const ROOT_HASH_CACHE_TABLE: Table = TableDefinition::new("roots");
 const METADATA_TABLE: Table = TableDefinition::new("facts");
 
@@ -92,6 +95,7 @@ impl Store {
                 MEMBERS_TABLE,
                 OFFERS_TABLE,
                 DOWNLOADS_TABLE,
+                DISPLACED_TABLE,
                 ROOT_HASH_CACHE_TABLE,
             ]) {
                 transaction.open_table(table)?;
@@ -203,6 +207,15 @@ impl Store {
         let downloads = self.scan_prefix(DOWNLOADS_TABLE, pool.as_bytes())?.into_iter().map(|(key, bytes)| {
             let root = Root::try_from(&key[PoolId::LENGTH..]).map_err(|_| StoreError::Damaged("download"))?;
             Ok((root, decode::<DownloadRecord>(&bytes, "download")?.into_managed(root)))
+        });
+        downloads.collect()
+    }
+
+    pub(crate) fn displaced_downloads(&self, pool: PoolId) -> Result<BTreeMap<(u64, Root), ManagedRecord>> {
+        let downloads = self.scan_prefix(DISPLACED_TABLE, pool.as_bytes())?.into_iter().map(|(key, bytes)| {
+            let (number, root) = key[PoolId::LENGTH..].split_first_chunk().ok_or(StoreError::Damaged("download"))?;
+            let root = Root::try_from(root).map_err(|_| StoreError::Damaged("download"))?;
+            Ok(((u64::from_be_bytes(*number), root), decode::<DownloadRecord>(&bytes, "download")?.into_managed(root)))
         });
         downloads.collect()
     }

@@ -12,8 +12,8 @@ use rockpool_proto::PoolId;
 use super::error::{Result, StoreError};
 use super::scrub::NEEDS_SCRUB_KEY;
 use super::{
-    DOWNLOADS_TABLE, MEMBERS_TABLE, METADATA_TABLE, OFFERS_TABLE, ROOT_HASH_CACHE_TABLE, Store, Table, check, compat,
-    core_table,
+    DISPLACED_TABLE, DOWNLOADS_TABLE, MEMBERS_TABLE, METADATA_TABLE, OFFERS_TABLE, ROOT_HASH_CACHE_TABLE, Store, Table,
+    check, compat, core_table,
 };
 
 /// The prefix of the keys in the `facts` table that hold the pools' names. The pool's id follows.
@@ -120,7 +120,7 @@ impl Store {
 
 /// Returns the tables whose keys begin with a pool's id.
 fn pool_tables() -> impl Iterator<Item = Table> {
-    CoreTable::ALL.map(core_table).into_iter().chain([MEMBERS_TABLE, OFFERS_TABLE, DOWNLOADS_TABLE])
+    CoreTable::ALL.map(core_table).into_iter().chain([MEMBERS_TABLE, OFFERS_TABLE, DOWNLOADS_TABLE, DISPLACED_TABLE])
 }
 
 fn name_key(pool: PoolId) -> Vec<u8> {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use n0_future::time::Instant;
 use rockpool_peer_core::downloads::{
     Answer, Destination, DiskAction, DownloadManager, DownloadRecord, FileJob, ManagerInput, ManagerOutput, Offer,
-    Options, Outcome, Request, RequestId, Status, Token, Watchers,
+    Options, Outcome, RecordState, Request, RequestId, Status, Token, Watchers,
 };
 
 use rockpool_peer_core::{
@@ -17,6 +17,7 @@ use rockpool_peer_core::{
 
 use super::accepting::{self, Decision};
 use super::caller::{Caller, SendStatus};
+use super::displaced::{self, Displaced};
 use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
 use super::open::OpenPool;
@@ -49,6 +50,7 @@ pub struct Downloads {
     following: BTreeMap<Root, Vec<Caller>>,
     /// The mirror's records that unfinished downloads have taken over, and copy their files from.
     mirrored: BTreeMap<Root, DownloadRecord>,
+    displaced: Displaced,
     /// The accepted offers that were requested and have not arrived. One that fails stays pending for the next start.
     requested: BTreeSet<(EntryId, Root)>,
     /// The downloads that the user has just cancelled or deleted, which settles their accepted offers.
@@ -104,6 +106,7 @@ impl Downloads {
             follows_versions: false,
             following,
             mirrored: BTreeMap::new(),
+            displaced: Displaced::default(),
             requested: BTreeSet::new(),
             dismissed: BTreeSet::new(),
             is_accepting_stuck: false,
@@ -117,6 +120,32 @@ impl Downloads {
         Downloads { follows_versions: true, ..self }
     }
 
+    /// Restores what [`Downloads::poll_displaced`] has returned.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_displaced(self, records: BTreeMap<displaced::Key, DownloadRecord>) -> Downloads {
+        Downloads { displaced: Displaced::new(records), ..self }
+    }
+
+    /// Returns the next displaced record to store or delete.
+    #[doc(hidden)]
+    pub fn poll_displaced(&mut self) -> Option<(displaced::Key, Option<DownloadRecord>)> {
+        self.displaced.poll_change()
+    }
+
+    /// Drops the downloads of `old` in the folder of `new`. Returns whether the listed one was among them.
+    #[doc(hidden)]
+    pub fn retire_replaced(&mut self, open: &OpenPool, old: Root, new: Root) -> bool {
+        let Some(folder) = self.manager.record(new).map(|it| &it.destination.folder) else { return false };
+        self.displaced.remove(old, folder);
+        let is_listed =
+            self.manager.is_idle(old) && self.manager.record(old).is_some_and(|it| it.destination.folder == *folder);
+        if is_listed {
+            self.retire(open, old);
+        }
+        is_listed
+    }
+
     /// Returns the downloads whose files the download of `manifest` may reuse or replace.
     pub fn earlier_downloads(
         &self,
@@ -124,8 +153,10 @@ impl Downloads {
         manifest: &Manifest,
         record: &DownloadRecord,
     ) -> Vec<EarlierDownload> {
-        let (root, mut earlier) =
-            (manifest.root(), offer_versions::earlier_downloads(open.peer(), &self.manager, manifest, record));
+        let (root, mut earlier) = (
+            manifest.root(),
+            offer_versions::earlier_downloads(open.peer(), &self.manager, &self.displaced, manifest, record),
+        );
         earlier.extend(self.mirrored.get(&root).map(|it| EarlierDownload {
             root,
             record: it.clone(),
@@ -473,16 +504,29 @@ impl Downloads {
         })
     }
 
+    /// Keeps what is still needed of the record that a download into `folder` takes over.
+    fn before_get(&mut self, open: &OpenPool, root: Root, folder: &Path) {
+        let Some(record) = self.manager.record(root).filter(|it| it.state == RecordState::Finished) else { return };
+        if record.destination.folder == folder {
+            // The mirror's row may stand for an accepted download that has failed, so a retry applies to that too.
+            self.requested.retain(|(_, it)| *it != root || !open.is_mirrored(record));
+            return;
+        }
+        if self.follows_versions && !open.is_mirrored(record) {
+            self.displaced.add(root, record);
+        }
+        if let Some(copy) = self.mirror_copy(open, root).cloned() {
+            self.mirrored.insert(root, copy);
+        }
+    }
+
     fn request(&mut self, open: &OpenPool, request: Result<Request, ApiError>, caller: Caller) {
         self.drop_gone_callers(open);
         match request {
             Ok(request) => {
                 self.mirrored.retain(|root, _| self.manager.record(*root).is_some_and(DownloadRecord::is_unfinished));
-                if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request
-                    && let Some(record) = self.mirror_copy(open, offer.root).cloned()
-                    && record.destination.folder != destination.folder
-                {
-                    self.mirrored.insert(offer.root, record);
+                if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request {
+                    self.before_get(open, offer.root, &destination.folder);
                 }
                 self.last_request += 1;
                 let id = RequestId(self.last_request);

@@ -42,6 +42,7 @@ mod cluster;
 mod contacts;
 mod conversation;
 mod delivery;
+mod displaced;
 mod download_views;
 mod downloads;
 mod environment;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use rockpool_peer_core::downloads::{DownloadManager, DownloadRecord, Replace};
 use rockpool_peer_core::{EntryId, FileOffer, Kind, Manifest, Peer, Root};
 
+use super::displaced::Displaced;
 use super::view;
 use crate::api::{ApiError, PastOffer};
 
@@ -89,6 +90,7 @@ pub(super) fn explain_replacement(
 pub(super) fn earlier_downloads(
     peer: &Peer,
     manager: &DownloadManager<ApiError>,
+    displaced: &Displaced,
     manifest: &Manifest,
     new: &DownloadRecord,
 ) -> Vec<EarlierDownload> {
@@ -99,8 +101,12 @@ pub(super) fn earlier_downloads(
         let has = |name| manifest.items().binary_search_by(|item| item.path[0].cmp(name)).is_ok();
         old.top_level_items().any(|inside| has(&inside[0].path[0]))
     };
-    let mut related = Vec::from_iter(manager.records().filter(|(root, old)| {
-        (*root != manifest.root() && old.name == new.name && manager.is_idle(*root))
+    let displaced = displaced
+        .records()
+        .filter(|&(root, old)| old.destination.folder == new.destination.folder && manager.record(root) != Some(old));
+    let idle = manager.records().filter(|(root, _)| manager.is_idle(*root));
+    let mut related = Vec::from_iter(idle.chain(displaced).filter(|(root, old)| {
+        (*root != manifest.root() && old.name == new.name)
             && old.offer.is_some_and(same_author)
             && old.manifest.as_deref().is_none_or(shares_a_name)
     }));

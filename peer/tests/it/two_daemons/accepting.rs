@@ -184,3 +184,18 @@ async fn mirror_alone_supplies_two_downloads_and_leaves_nothing_when_it_ends() {
     wait_until(async || fs::read_dir(&mirror.folder).into_iter().flatten().count() == 0).await;
     wait_until(async || bob.run(&["trash"]).await.1.contains("is empty")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_version_replaces_an_accepted_file_that_was_also_fetched_elsewhere() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = accepting_pair(&hub).await;
+    let old = send_text_file(&ann, "notes", "one").await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
+    bob.expect(&["get", &old, "--to", "copy", "--yes"], 0, &[]).await;
+    bob.close().await;
+    bob.reopen(&hub).await;
+    send_text_file(&ann, "notes", "second").await;
+    wait_for_file(&bob, "in/notes", "second").await;
+    assert_eq!(list_files(&bob.folder().join("copy")), ["notes=one"]);
+    bob.expect(&["downloads"], 0, &[&old[..12]]).await;
+}
