@@ -42,7 +42,7 @@ impl Ledgers for Services {
                 if let Some(refusal) = recovery_wait::refuse_commit(tx, pool, &ledger, caller.device)? {
                     return Ok(Err(refusal));
                 }
-                if changes_who_has_the_account(tx, &caller, commit)? {
+                if waits_with_the_account(tx, pool, &caller, commit)? {
                     account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
                 }
                 ledgerless_pools::prepare_upgrade(tx, pool, caller.account, &mut ledger, commit)?;
@@ -126,13 +126,17 @@ fn must_match_caller(tx: &mut Tx<'_>, caller: &Caller, commit: &Commit) -> Resul
     is_true.then_some(()).ok_or_else(|| rule_violation_error(RuleViolation::NameTaken))
 }
 
-/// Returns whether a commit would make a password-only login a linked device, or revoke another device that is still valid.
-fn changes_who_has_the_account(tx: &mut Tx<'_>, caller: &Caller, commit: &Commit) -> Result<bool, DbError> {
-    let revoked = match commit.act() {
-        Action::Revoke(other) if *other != caller.device => accounts::device(tx, *other)?,
-        _ => None,
+/// Returns whether a commit could shut somebody out, or would make a password-only login a linked device.
+fn waits_with_the_account(tx: &mut Tx<'_>, pool: PoolId, caller: &Caller, commit: &Commit) -> Result<bool, DbError> {
+    let shuts_out = match commit.act() {
+        Action::Revoke(other) => {
+            *other != caller.device && accounts::device(tx, *other)?.is_some_and(|it| it.revoked_at_us.is_none())
+        }
+        Action::Remove { account, .. } => role_of(tx, pool, *account)?.is_some() && accounts::is_active(tx, *account)?,
+        Action::SetRole(..) | Action::SetKey(_) | Action::Propose(_) => true,
+        action => action.mailbox_setting() == Some(false),
     };
-    Ok(revoked.is_some_and(|it| it.revoked_at_us.is_none()) || unlinked_devices::is_unlinked(tx, caller.device)?)
+    Ok(shuts_out || unlinked_devices::is_unlinked(tx, caller.device)?)
 }
 
 fn apply_changes(tx: &mut Tx<'_>, pool: PoolId, changes: &[LedgerChange]) -> Result<Vec<EndedPresence>, DbError> {

@@ -135,6 +135,7 @@ impl Pools for Services {
 
     async fn leave(&self, request: Request<wire::LeaveRequest>) -> Result<Response<wire::LeaveReply>, Status> {
         let caller = self.authenticate_for(CallKind::Membership, request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let pool = parse_pool_id(&request.into_inner().pool_id)?;
         let left = self.database().transaction(|tx| {
             check_can_leave(tx, pool, caller.account)?;
@@ -149,6 +150,7 @@ impl Pools for Services {
         request: Request<wire::RemoveMemberRequest>,
     ) -> Result<Response<wire::RemoveMemberReply>, Status> {
         let caller = self.authenticate_for(CallKind::Membership, request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let request = request.into_inner();
         let (pool, whom) = (parse_pool_id(&request.pool_id)?, parse_account_id(&request.account_id)?);
         let left_at_us = Some(request.left_at_us).filter(|us| *us > 0);
@@ -173,6 +175,7 @@ impl Pools for Services {
 
     async fn set_role(&self, request: Request<wire::SetRoleRequest>) -> Result<Response<wire::SetRoleReply>, Status> {
         let caller = self.authenticate_for(CallKind::Membership, request.metadata()).await?;
+        self.must_not_wait(&caller).await?;
         let request = request.into_inner();
         let (pool, whom) = (parse_pool_id(&request.pool_id)?, parse_account_id(&request.account_id)?);
         let to = Role::from_wire(request.role())

@@ -71,7 +71,15 @@ impl Resync for Services {
         }
         let resumed = self.transaction_with_effects(|tx, effects| {
             let outcome = match (resumed_sessions::outcome_of_known_token(tx, &resumption)?, restore::latest(tx)?) {
-                (Some(outcome), _) => outcome,
+                (Some(outcome), restore) => {
+                    // A device that was logged out since the restore may be the only one that knows of a revocation.
+                    if let Some((ticket, restore)) = ticket.as_ref().zip(restore)
+                        && ticket.restore_id != restore.id[..]
+                    {
+                        returned_accounts::apply_ticket(tx, ticket, effects)?;
+                    }
+                    outcome
+                }
                 (None, None) => ResumeOutcome::Ended,
                 (None, Some(restore)) => {
                     resumed_sessions::resume(tx, &self.shared.ledgers, restore, &resumption, effects)?

@@ -147,6 +147,9 @@ fn mirror_serves_its_copy_again_when_an_accepted_version_proves_to_be_a_removed_
 
     let _open = [ann.open("reef")?, cat.open("reef")?];
     let get = ["get", offer["id"].as_str().context("an id")?, "--to", &got.to_string_lossy()];
+    wait_until("the mirror's copy", DEADLINE, || {
+        cat.must(&["downloads"]).ok()?.to_string().contains(get[1]).then_some(())
+    })?;
     wait_until("the download", DEADLINE, || ann.must(&get).ok())?;
     assert_eq!(std::fs::read_to_string(got.join("photo"))?, "the last copy");
     Ok(())
@@ -165,6 +168,6 @@ fn online_member_fetches_a_spare_devices_revocation_before_its_idle_poll() -> Re
         let mut paths = std::fs::read_dir(&device.home).ok()?.flatten().map(|it| it.path());
         std::fs::read(paths.find(|path| path.extension().is_some_and(|it| it == "commits"))?).ok()
     };
-    let half_the_poll = std::time::Duration::from_secs(30);
+    let half_the_poll = std::time::Duration::from_secs(30) / rockpool_e2e::TIMEOUT_FACTOR;
     wait_until("the commit", half_the_poll, || commits(&ann)?.starts_with(&commits(&spare)?).then_some(()))
 }

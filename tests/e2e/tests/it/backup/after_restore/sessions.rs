@@ -142,8 +142,24 @@ fn account_waits_for_other_members_until_the_operator_or_a_day_ends_it() -> Resu
             || ann.must_with(&["account", "recovery-key", "--password-file", "-"], &format!("{PASSWORD}\n"));
         ann.must(&["pool", "resume", "reef", "--yes"])?;
         assert!(format!("{:?}", print_key()).contains("such as bob/"));
+        must_fail(&ann, &["pool", "remove", "reef", "bob", "--yes"], "your account waits")?;
+        must_fail(&ann, &["pool", "delete", "reef", "--yes"], "your account waits")?;
         scene.sql(statement)?;
         print_key()?;
     }
+    Ok(())
+}
+
+#[test]
+fn device_that_was_logged_out_since_the_restore_still_returns_its_revocation() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let (ann, stolen) = (scene.person("ann")?, scene.device("stolen")?);
+    stolen.link(&ann)?;
+    scene.back_up()?;
+    ann.must(&["device", "revoke", "stolen"])?;
+    scene.restore()?;
+    scene.sql("UPDATE meta.sessions SET ended_at = now(), end_reason = 'logged out'")?;
+    must_fail(&ann, &["whoami"], "has ended")?;
+    assert!(format!("{:?}", stolen.log_in("ann", PASSWORD)).contains("revoked"));
     Ok(())
 }
