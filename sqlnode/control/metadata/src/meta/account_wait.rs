@@ -3,22 +3,41 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_proto::AccountId;
 use rockpool_proto::limits::RECOVERY_WAIT_SECONDS;
-use rockpool_proto::{AccountId, PoolId};
 
 use super::ledgers::LedgerCache;
 use super::restore::Restore;
-use super::{accounts, membership, recovery_wait, restore, session_tickets};
-use crate::database::{DbError, Refusal, RefusalKind, Tx};
+use super::{accounts, membership, recovery_wait, restore};
+use crate::database::{DbError, Refusal, RefusalKind, Tx, uuid};
+
+/// The accounts from before the latest restore, except those whose owner has used the recovery key since.
+pub(super) const TABLES: &[&str] = &["CREATE TABLE IF NOT EXISTS meta.restored_accounts (account_id uuid PRIMARY KEY)"];
+
+pub(super) fn begin(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
+    let sql = "INSERT INTO meta.restored_accounts (account_id) VALUES ($1) ON CONFLICT DO NOTHING";
+    tx.execute(sql, &[uuid(&account.0)]).map(drop)
+}
+
+/// Begins the waits of one batch of accounts, and returns its last. A guest has no second device.
+pub(super) fn begin_after(tx: &mut Tx<'_>, after: AccountId) -> Result<Option<AccountId>, DbError> {
+    let sql =
+        "SELECT account_id FROM meta.accounts WHERE account_id > $1 AND kind <> 'guest' ORDER BY account_id LIMIT 1000";
+    let mut last = None;
+    for row in tx.query(sql, &[uuid(&after.0)])? {
+        begin(tx, *last.insert(AccountId(row.uuid(0)?)))?;
+    }
+    Ok(last)
+}
+
+pub(crate) fn end(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
+    tx.execute("DELETE FROM meta.restored_accounts WHERE account_id = $1", &[uuid(&account.0)]).map(drop)
+}
 
 /// Returns the restore after which the account may have to wait.
 fn cause(tx: &mut Tx<'_>, account: AccountId) -> Result<Option<Restore>, DbError> {
-    if tx.query_opt("SELECT value FROM system.settings WHERE name = 'accounts_wait'", &[])?.is_none() {
-        return Ok(None);
-    }
-    // During the wait only the recovery key sets a password, and that logs all other devices out.
-    let changed_us = session_tickets::password_changed_at_us(tx, account)?;
-    Ok(restore::latest(tx)?.filter(|restore| changed_us < Some(restore.at_us)))
+    let sql = "SELECT account_id FROM meta.restored_accounts WHERE account_id = $1";
+    tx.query_opt(sql, &[uuid(&account.0)])?.map_or(Ok(None), |_| restore::latest(tx))
 }
 
 /// Names a logged-in device of the account that has not connected since the restore.
@@ -65,14 +84,15 @@ pub(crate) fn must_be_over(tx: &mut Tx<'_>, ledgers: &LedgerCache, account: Acco
     awaited(tx, ledgers, account)?.map_or(Ok(()), |device| Err(waiting_error(&device)))
 }
 
-/// Refuses to let an owner end a pool's wait while another of their own devices is missing.
-pub(crate) fn must_have_own_devices(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<(), DbError> {
-    match cause(tx, account)? {
-        Some(restore) if recovery_wait::is_on(tx, pool)? => {
-            absent_device(tx, restore, account)?.map_or(Ok(()), |device| Err(waiting_error(&device)))
-        }
-        _ => Ok(()),
+/// Refuses a waiting account only while one of its own devices is missing.
+pub(crate) fn must_have_own_devices(tx: &mut Tx<'_>, ledgers: &LedgerCache, account: AccountId) -> Result<(), DbError> {
+    if let Some(restore) = cause(tx, account)?
+        && let Some(device) = absent_device(tx, restore, account)?
+        && awaited(tx, ledgers, account)?.is_some()
+    {
+        return Err(waiting_error(&device));
     }
+    Ok(())
 }
 
 fn waiting_error(device: &str) -> DbError {

@@ -132,7 +132,9 @@ fn hash_from_row(row: &Row) -> Result<PasswordHash, DbError> {
 /// Sets or replaces an account's password hash.
 pub(crate) fn set_password(tx: &mut Tx<'_>, id: AccountId, password: &PasswordHash) -> Result<(), DbError> {
     let cost = |number: u32| Value::Int4(i32::try_from(number).unwrap_or(i32::MAX));
-    let now = time(tx.now_us());
+    // After a restore the latest password wins, so the dates must rise whatever the clock does.
+    let earliest_us = super::session_tickets::password_changed_at_us(tx, id)?.map_or(0, |us| us.saturating_add(1));
+    let now = time(tx.now_us().max(earliest_us));
     tx.execute(
         "INSERT INTO meta.credentials (account_id, algorithm, memory_kib, passes, salt, hash, changed_at) \
          VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (account_id) DO UPDATE SET algorithm = excluded.algorithm, \

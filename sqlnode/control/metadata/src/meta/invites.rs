@@ -4,7 +4,7 @@
 //! that may invite. A revoked invite has no uses left, and is retained for a while like any used-up one.
 
 use rockpool_proto::limits::POOL_OPEN_INVITES_MAX;
-use rockpool_proto::{AccountId, PoolId};
+use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_types::Value;
 
 use super::accounts::{account_columns, account_from_row, is_active};
@@ -23,6 +23,12 @@ const EXPIRED_INVITE_RETENTION_US: i64 = 30 * 24 * 60 * 60 * 1_000_000;
 const SPENT_RETAINED_MAX: usize = 256;
 /// Maximum number of unusable invites deleted when a new one is created.
 const PURGED_PER_CREATE_MAX: usize = 64;
+
+pub(super) const TABLES: &[&str] = &["CREATE TABLE IF NOT EXISTS meta.invite_devices (
+        device_id uuid NOT NULL,
+        invite_id uuid NOT NULL,
+        PRIMARY KEY (device_id, invite_id)
+    )"];
 
 /// A new invite, including its secret.
 pub struct NewInvite {
@@ -60,6 +66,23 @@ pub fn insert(tx: &mut Tx<'_>, pool: PoolId, by: AccountId, invite: &NewInvite) 
         ],
     )?;
     Ok(expires_us)
+}
+
+/// Records which device made an invite, and forgets its invites that are gone or used up.
+pub(crate) fn record_device(tx: &mut Tx<'_>, invite: &[u8; 16], device: DeviceId) -> Result<(), DbError> {
+    for row in tx.query("SELECT invite_id FROM meta.invite_devices WHERE device_id = $1", &[uuid(&device.0)])? {
+        let key = [uuid(&row.uuid(0)?), uuid(&device.0)];
+        if tx.query_opt("SELECT 1 FROM meta.invites WHERE invite_id = $1 AND uses_left > 0", &key[..1])?.is_none() {
+            tx.execute("DELETE FROM meta.invite_devices WHERE invite_id = $1 AND device_id = $2", &key)?;
+        }
+    }
+    let sql = "INSERT INTO meta.invite_devices (device_id, invite_id) VALUES ($1, $2)";
+    tx.execute(sql, &[uuid(&device.0), uuid(invite)]).map(drop)
+}
+
+pub(crate) fn end_those_of(tx: &mut Tx<'_>, device: DeviceId) -> Result<(), DbError> {
+    let sql = "DELETE FROM meta.invite_devices WHERE device_id = $1 RETURNING invite_id";
+    tx.query(sql, &[uuid(&device.0)])?.iter().try_for_each(|row| end(tx, &row.uuid(0)?))
 }
 
 /// Counts a pool's usable invites. Also deletes unusable ones that are too old or too many, oldest first.

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!   system.settings 'restore'   a random id and the time of the latest restore
-//!   ... 'accounts_wait'         a copy, which the operator deletes to end the accounts' wait
+//!   meta.restored_accounts      the accounts that may have to wait
 //!   meta.recovering_pools       the pools that accept no new commits yet; `meta.returned_devices` has who has reported
 //!   meta.deleted_pools          tombstones, so that a device cannot return a pool that was deleted
 //! ```
 
-use rockpool_proto::{DeviceId, PoolId};
+use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_types::Value;
 
 use super::ledgers;
@@ -48,7 +48,7 @@ pub(super) fn epoch_floor(tx: &mut Tx<'_>) -> Result<u64, DbError> {
 /// the restore, and makes each pool with a ledger wait for its devices.
 pub async fn mark(database: &dyn Backend, now_us: i64) -> Result<(), DbError> {
     let row = [Value::bytes(database.environment().random::<16>()), time(now_us)];
-    let sql = "INSERT INTO system.settings (name, value, changed_at) VALUES ('restore', $1, $2), ('accounts_wait', $1, $2) \
+    let sql = "INSERT INTO system.settings (name, value, changed_at) VALUES ('restore', $1, $2) \
                ON CONFLICT (name) DO UPDATE SET value = excluded.value, changed_at = excluded.changed_at";
     database.transaction(|tx| tx.execute(sql, &row)).await?;
 
@@ -57,6 +57,10 @@ pub async fn mark(database: &dyn Backend, now_us: i64) -> Result<(), DbError> {
                WHERE session_id IN (SELECT session_id FROM meta.sessions WHERE access_expires_at > $1 LIMIT 10000)";
     while database.transaction(|tx| tx.execute(sql, &[time(0)])).await? > 0 {}
 
+    let mut after = Some(AccountId([0; 16]));
+    while let Some(last) = after {
+        after = database.transaction(|tx| super::account_wait::begin_after(tx, last)).await?;
+    }
     let mut after = Some(PoolId([0; 16]));
     while let Some(last) = after {
         after = database.transaction(|tx| begin_waits_after(tx, last)).await?;

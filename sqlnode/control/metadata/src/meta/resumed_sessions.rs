@@ -163,7 +163,8 @@ fn find_login(
         (Some((ticket, holder)), _) => {
             let session = validate::bytes("ticket's session", &holder.session_id)?;
             let login = Login { session, account, at_us: holder.logged_in_at_us };
-            (login, ticket.issued_at_us, ticket.issued_at_us.saturating_add(REFRESH_TOKEN_TTL_US))
+            let password_us = ticket.password.as_ref().map_or(0, |it| it.changed_at_us);
+            (login, ticket.issued_at_us.max(password_us), ticket.issued_at_us.saturating_add(REFRESH_TOKEN_TTL_US))
         }
         (None, None) if device.last_seen_us.is_none() => {
             let login = Login { session: device.id.0, account, at_us: device.created_at_us };

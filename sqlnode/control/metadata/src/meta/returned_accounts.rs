@@ -86,6 +86,8 @@ fn put_account(
     tx.execute("DELETE FROM meta.guests WHERE account_id = $1", &[uuid(&id.0)])?;
     if let Some(until_us) = guest_until_us {
         tx.execute("INSERT INTO meta.guests (account_id, expires_at) VALUES ($1, $2)", &[uuid(&id.0), time(until_us)])?;
+    } else {
+        super::account_wait::begin(tx, id)?;
     }
     Ok(())
 }

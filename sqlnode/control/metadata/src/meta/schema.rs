@@ -433,6 +433,8 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::restore::TABLES,
     super::retractions::TABLES,
     super::held_retractions::TABLES,
+    super::account_wait::TABLES,
+    super::invites::TABLES,
     super::pinned_authorities::TABLES,
     super::audit::AUDIT_TABLES,
     super::mailbox::TABLES,

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use super::Services;
 use crate::coordinators::EndReason;
 use crate::database::{DbError, Tx, time, uuid};
-use crate::meta::{account_wait, accounts, passkeys, presence, sessions, validate};
+use crate::meta::{account_wait, accounts, invites, passkeys, presence, sessions, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -27,6 +27,9 @@ impl Devices for Services {
         let request = request.into_inner();
         let id = DeviceId(validate::bytes("device's id", &request.device_id).map_err(DbError::from)?);
         let name = validate::display_name("device's name", &request.name).map_err(DbError::from)?;
+        if id != caller.device {
+            self.must_not_wait(&caller).await?;
+        }
         let renamed = self.database().transaction(|tx| {
             let mut device = accounts::own_device(tx, caller.account, id)?;
             tx.execute(
@@ -64,10 +67,11 @@ impl Devices for Services {
     }
 }
 
-/// Revokes a device, ending its sessions, its presence and the passkeys that it registered.
+/// Revokes a device, ending its sessions, its presence, its invites and the passkeys that it registered.
 pub(super) fn revoke_device(tx: &mut Tx<'_>, id: DeviceId) -> Result<Option<presence::EndedPresence>, DbError> {
     tx.execute("UPDATE meta.devices SET revoked_at = $2 WHERE device_id = $1", &[uuid(&id.0), time(tx.now_us())])?;
     crate::meta::push_subscriptions::forget_device(tx, id)?;
+    invites::end_those_of(tx, id)?;
     passkeys::delete_registered_by(tx, id)?;
     sessions::end_all(tx, id, "revoked")?;
     presence::withdraw(tx, id, |_| true)

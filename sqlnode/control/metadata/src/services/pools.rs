@@ -107,6 +107,8 @@ impl Pools for Services {
             let role = must_belong(tx, pool, caller.account)?;
             restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
             rights::invite(role, &settings(tx, pool)?)?;
+            account_wait::must_have_own_devices(tx, &self.shared.ledgers, caller.account)?;
+            invites::record_device(tx, &invite.id, caller.device)?;
             invites::insert(tx, pool, caller.account, &invite)
         });
         let expires_at_us = made.await?;

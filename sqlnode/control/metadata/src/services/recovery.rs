@@ -19,7 +19,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx, time, uuid};
 use crate::meta::model::Caller;
 use crate::meta::passwords::ClientClass;
 use crate::meta::presence::{self, EndedPresence};
-use crate::meta::{accounts, passkeys, secret_generations, sessions, unlinked_devices, validate};
+use crate::meta::{account_wait, accounts, passkeys, secret_generations, sessions, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -105,6 +105,7 @@ impl Recovery for Services {
         let entered = self.log_in_device(&claim, address, |tx| {
             let (account, sealed) = find_by_recovery_key(tx, &request.recovery_key)?;
             accounts::set_password(tx, account, &hash)?;
+            account_wait::end(tx, account)?;
             unlinked_devices::mark_linked(tx, claim.proof.id)?;
             Ok((account, (sealed, revoke_access(tx, account)?)))
         });

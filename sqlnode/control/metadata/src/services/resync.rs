@@ -148,7 +148,7 @@ impl Resync for Services {
                 let text = "Only an owner can end the pool's wait for its devices. Ask one, or the cluster's operator.";
                 return Err(Refusal::new(RefusalKind::Forbidden, text).into());
             }
-            account_wait::must_have_own_devices(tx, pool, caller.account)?;
+            account_wait::must_have_own_devices(tx, &self.shared.ledgers, caller.account)?;
             restore::end_wait(tx, pool)
         });
         ended.await?;

@@ -168,6 +168,6 @@ fn online_member_fetches_a_spare_devices_revocation_before_its_idle_poll() -> Re
         let mut paths = std::fs::read_dir(&device.home).ok()?.flatten().map(|it| it.path());
         std::fs::read(paths.find(|path| path.extension().is_some_and(|it| it == "commits"))?).ok()
     };
-    let half_the_poll = std::time::Duration::from_secs(30) / rockpool_e2e::TIMEOUT_FACTOR;
+    let half_the_poll = std::time::Duration::from_secs(30) / rockpool_e2e::process::TIMEOUT_FACTOR;
     wait_until("the commit", half_the_poll, || commits(&ann)?.starts_with(&commits(&spare)?).then_some(()))
 }

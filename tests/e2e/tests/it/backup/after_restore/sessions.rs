@@ -104,7 +104,9 @@ fn revoked_device_that_returns_first_keeps_no_hold_on_the_account() -> Result<()
     let mut scene = Scene::new()?;
     let ([ann], stolen, thiefs) = (scene.pool_of(["ann"])?, scene.device("stolen")?, scene.device("thief's")?);
     stolen.link(&ann)?;
-    stolen.must(&["pool", "members", "reef"])?;
+    let invite = super::scene::invite(&stolen, "reef")?;
+    // As a fast clock would have left it.
+    scene.sql("UPDATE meta.credentials SET changed_at = changed_at + interval '30 days'")?;
     scene.back_up()?;
     ann.must(&["device", "revoke", "stolen"])?;
     ann.must_with(&["password"], &format!("{PASSWORD}\n{NEW_PASSWORD}\n"))?;
@@ -125,7 +127,9 @@ fn revoked_device_that_returns_first_keeps_no_hold_on_the_account() -> Result<()
 
     scene.device("new")?.link(&ann)?;
     must_fail(&stolen, &["whoami"], "revoked")?;
-    must_fail(&thiefs, &["whoami"], "has ended")
+    must_fail(&scene.person("eve")?, &["pool", "join", &invite], "used up")?;
+    must_fail(&thiefs, &["whoami"], "has ended")?;
+    thiefs.log_in("ann", NEW_PASSWORD).map(drop)
 }
 
 #[test]
@@ -134,7 +138,7 @@ fn account_waits_for_other_members_until_the_operator_or_a_day_ends_it() -> Resu
     let [ann, _bob] = scene.pool_of(["ann", "bob"])?;
     scene.back_up()?;
     for statement in [
-        "DELETE FROM system.settings WHERE name = 'accounts_wait'",
+        "DELETE FROM meta.restored_accounts",
         "UPDATE system.settings SET changed_at = changed_at + interval '25 hours' WHERE name = 'restore'",
     ] {
         scene.restore()?;
