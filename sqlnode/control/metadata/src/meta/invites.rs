@@ -24,11 +24,10 @@ const SPENT_RETAINED_MAX: usize = 256;
 /// Maximum number of unusable invites deleted when a new one is created.
 const PURGED_PER_CREATE_MAX: usize = 64;
 
-pub(super) const TABLES: &[&str] = &["CREATE TABLE IF NOT EXISTS meta.invite_devices (
-        device_id uuid NOT NULL,
-        invite_id uuid NOT NULL,
-        PRIMARY KEY (device_id, invite_id)
-    )"];
+pub(super) const TABLES: &[&str] = &[
+    "CREATE TABLE IF NOT EXISTS meta.invite_devices (invite_id uuid PRIMARY KEY, device_id uuid NOT NULL)",
+    "CREATE INDEX IF NOT EXISTS invite_devices_by_device ON meta.invite_devices (device_id)",
+];
 
 /// A new invite, including its secret.
 pub struct NewInvite {
@@ -68,12 +67,16 @@ pub fn insert(tx: &mut Tx<'_>, pool: PoolId, by: AccountId, invite: &NewInvite) 
     Ok(expires_us)
 }
 
-/// Records which device made an invite, and forgets its invites that are gone or used up.
+fn made_on(tx: &mut Tx<'_>, device: DeviceId) -> Result<Vec<[u8; 16]>, DbError> {
+    let rows = tx.query("SELECT invite_id FROM meta.invite_devices WHERE device_id = $1", &[uuid(&device.0)])?;
+    rows.iter().map(|row| row.uuid(0)).collect()
+}
+
+/// Records which device made an invite, and forgets its invites that are gone.
 pub(crate) fn record_device(tx: &mut Tx<'_>, invite: &[u8; 16], device: DeviceId) -> Result<(), DbError> {
-    for row in tx.query("SELECT invite_id FROM meta.invite_devices WHERE device_id = $1", &[uuid(&device.0)])? {
-        let key = [uuid(&row.uuid(0)?), uuid(&device.0)];
-        if tx.query_opt("SELECT 1 FROM meta.invites WHERE invite_id = $1 AND uses_left > 0", &key[..1])?.is_none() {
-            tx.execute("DELETE FROM meta.invite_devices WHERE invite_id = $1 AND device_id = $2", &key)?;
+    for old in made_on(tx, device)? {
+        if tx.query_opt("SELECT pool_id FROM meta.invites WHERE invite_id = $1", &[uuid(&old)])?.is_none() {
+            tx.execute("DELETE FROM meta.invite_devices WHERE invite_id = $1", &[uuid(&old)])?;
         }
     }
     let sql = "INSERT INTO meta.invite_devices (device_id, invite_id) VALUES ($1, $2)";
@@ -81,8 +84,15 @@ pub(crate) fn record_device(tx: &mut Tx<'_>, invite: &[u8; 16], device: DeviceId
 }
 
 pub(crate) fn end_those_of(tx: &mut Tx<'_>, device: DeviceId) -> Result<(), DbError> {
-    let sql = "DELETE FROM meta.invite_devices WHERE device_id = $1 RETURNING invite_id";
-    tx.query(sql, &[uuid(&device.0)])?.iter().try_for_each(|row| end(tx, &row.uuid(0)?))
+    made_on(tx, device)?.iter().try_for_each(|invite| end(tx, invite))
+}
+
+/// Refuses to complete a join whose invite a device made that was revoked since. The ledger would accept it.
+pub(crate) fn must_have_valid_device(tx: &mut Tx<'_>, invite: &[u8; 16]) -> Result<(), DbError> {
+    let row = tx.query_opt("SELECT device_id FROM meta.invite_devices WHERE invite_id = $1", &[uuid(invite)])?;
+    let Some(row) = row else { return Ok(()) };
+    let device = super::accounts::device(tx, DeviceId(row.uuid(0)?))?;
+    device.filter(|it| it.revoked_at_us.is_none()).map(drop).ok_or_else(unknown_invite_error)
 }
 
 /// Counts a pool's usable invites. Also deletes unusable ones that are too old or too many, oldest first.

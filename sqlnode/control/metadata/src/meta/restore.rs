@@ -3,6 +3,7 @@
 //! ```text
 //!   system.settings 'restore'   a random id and the time of the latest restore
 //!   meta.restored_accounts      the accounts that may have to wait
+//!   meta.renewed_passwords      the accounts whose password was set after a restore, which outdates earlier tickets
 //!   meta.recovering_pools       the pools that accept no new commits yet; `meta.returned_devices` has who has reported
 //!   meta.deleted_pools          tombstones, so that a device cannot return a pool that was deleted
 //! ```
@@ -21,6 +22,7 @@ pub(super) const TABLES: &[&str] = &[
         device_id uuid NOT NULL,
         PRIMARY KEY (pool_id, device_id)
     )",
+    "CREATE TABLE IF NOT EXISTS meta.renewed_passwords (account_id uuid PRIMARY KEY, restore_id uuid NOT NULL)",
     "CREATE TABLE IF NOT EXISTS meta.deleted_pools (pool_id uuid PRIMARY KEY, deleted_at timestamptz NOT NULL)",
     "CREATE INDEX IF NOT EXISTS deleted_pools_by_age ON meta.deleted_pools (deleted_at)",
 ];
@@ -36,6 +38,20 @@ pub(crate) struct Restore {
 pub(crate) fn latest(tx: &mut Tx<'_>) -> Result<Option<Restore>, DbError> {
     let row = tx.query_opt("SELECT value, changed_at FROM system.settings WHERE name = 'restore'", &[])?;
     row.map(|row| Ok(Restore { id: row.array(0)?, at_us: row.time_us(1)? })).transpose()
+}
+
+pub(crate) fn record_new_password(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
+    let Some(restore) = latest(tx)? else { return Ok(()) };
+    let sql = "INSERT INTO meta.renewed_passwords (account_id, restore_id) VALUES ($1, $2) \
+               ON CONFLICT (account_id) DO UPDATE SET restore_id = excluded.restore_id";
+    tx.execute(sql, &[uuid(&account.0), uuid(&restore.id)]).map(drop)
+}
+
+/// Returns whether the password was set since the latest restore. Dates cannot tell, as the lost ones may be ahead.
+pub(super) fn has_new_password(tx: &mut Tx<'_>, account: AccountId) -> Result<bool, DbError> {
+    let Some(restore) = latest(tx)? else { return Ok(false) };
+    let sql = "SELECT restore_id FROM meta.renewed_passwords WHERE account_id = $1 AND restore_id = $2";
+    Ok(tx.query_opt(sql, &[uuid(&account.0), uuid(&restore.id)])?.is_some())
 }
 
 /// Returns the value after which a presence or lease epoch starts if it has no row. The restore may have lost that

@@ -173,6 +173,8 @@ fn find_login(
         (None, _) => return Ok(Err(Outcome::Ended)),
     };
     let has_ended = latest.is_some_and(|ended| ended.created_at_us >= login.at_us || ended.id == login.session);
-    let is_stale = expires_at_us <= tx.now_us() || password_changed_at_us(tx, account)? > Some(valid_at_us);
+    let is_stale = expires_at_us <= tx.now_us()
+        || password_changed_at_us(tx, account)? > Some(valid_at_us)
+        || super::restore::has_new_password(tx, account)?;
     Ok(if has_ended || is_stale { Err(Outcome::Ended) } else { Ok(login) })
 }

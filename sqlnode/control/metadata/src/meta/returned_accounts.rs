@@ -172,7 +172,9 @@ pub(crate) fn apply_ticket(
         put_account(tx, id, &account.login_name, Some(&account.display_name), guest_until_us)?;
         effects.changed_pools.extend(accounts::touch_pools(tx, id)?);
     }
-    if let Some(password) = ticket.password.as_ref().filter(|password| Some(password.changed_at_us) > changed_at_us) {
+    if let Some(password) = ticket.password.as_ref().filter(|password| Some(password.changed_at_us) > changed_at_us)
+        && !super::restore::has_new_password(tx, id)?
+    {
         let (memory_kib, passes) = (password.memory_kib, password.passes);
         let hash = PasswordHash { memory_kib, passes, salt: password.salt.to_vec(), hash: password.hash.to_vec() };
         accounts::set_password(tx, id, &hash)?;

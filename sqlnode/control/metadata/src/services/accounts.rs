@@ -16,7 +16,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::model::Caller;
 use crate::meta::passwords::{ClientClass, PasswordHash};
 use crate::meta::presence::EndedPresence;
-use crate::meta::{account_wait, accounts, guests, passkeys, presence, sessions, unlinked_devices, validate};
+use crate::meta::{account_wait, accounts, guests, passkeys, presence, restore, sessions, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -37,6 +37,7 @@ impl Accounts for Services {
             confirm_password(tx, &caller, &checked)?;
             if is_new || request.end_other_sessions {
                 account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
+                restore::record_new_password(tx, caller.account)?;
             } else if account_wait::awaited(tx, &self.shared.ledgers, caller.account)?.is_some() {
                 // A later date on this password would keep a lost one from returning.
                 return Ok((0, Vec::new()));

@@ -20,7 +20,7 @@ use crate::meta::pool_names;
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
 use crate::meta::{
-    account_wait, accounts, ledgers, mailbox, membership, recovery_wait, restrictions, stored_messages,
+    account_wait, accounts, invites, ledgers, mailbox, membership, recovery_wait, restrictions, stored_messages,
     unlinked_devices, validate,
 };
 use crate::rate_limits::CallKind;
@@ -44,6 +44,9 @@ impl Ledgers for Services {
                 }
                 if waits_with_the_account(tx, pool, &caller, commit)? {
                     account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
+                }
+                if let Action::Join { invite, .. } = commit.act() {
+                    invites::must_have_valid_device(tx, &invite.0)?;
                 }
                 ledgerless_pools::prepare_upgrade(tx, pool, caller.account, &mut ledger, commit)?;
                 unlinked_devices::check_commit(tx, &caller, &ledger, commit)?;

@@ -19,7 +19,9 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx, time, uuid};
 use crate::meta::model::Caller;
 use crate::meta::passwords::ClientClass;
 use crate::meta::presence::{self, EndedPresence};
-use crate::meta::{account_wait, accounts, passkeys, secret_generations, sessions, unlinked_devices, validate};
+use crate::meta::{
+    account_wait, accounts, passkeys, restore, secret_generations, sessions, unlinked_devices, validate,
+};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -106,6 +108,7 @@ impl Recovery for Services {
             let (account, sealed) = find_by_recovery_key(tx, &request.recovery_key)?;
             accounts::set_password(tx, account, &hash)?;
             account_wait::end(tx, account)?;
+            restore::record_new_password(tx, account)?;
             unlinked_devices::mark_linked(tx, claim.proof.id)?;
             Ok((account, (sealed, revoke_access(tx, account)?)))
         });

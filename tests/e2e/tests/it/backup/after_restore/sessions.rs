@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use rockpool_e2e::Device;
 
-use super::scene::{PASSWORD, Scene, join, must_fail, pools, wait_problem, wait_recovered};
+use super::scene::{PASSWORD, Scene, invite, join, must_fail, pools, wait_problem, wait_recovered};
 
 const NEW_PASSWORD: &str = "another horse battery";
 
@@ -104,7 +104,7 @@ fn revoked_device_that_returns_first_keeps_no_hold_on_the_account() -> Result<()
     let mut scene = Scene::new()?;
     let ([ann], stolen, thiefs) = (scene.pool_of(["ann"])?, scene.device("stolen")?, scene.device("thief's")?);
     stolen.link(&ann)?;
-    let invite = super::scene::invite(&stolen, "reef")?;
+    let (invite, unused) = (invite(&stolen, "reef")?, invite(&stolen, "reef")?);
     // As a fast clock would have left it.
     scene.sql("UPDATE meta.credentials SET changed_at = changed_at + interval '30 days'")?;
     scene.back_up()?;
@@ -124,10 +124,13 @@ fn revoked_device_that_returns_first_keeps_no_hold_on_the_account() -> Result<()
         assert!(format!("{attempt:?}").contains("your account waits"), "{attempt:?}");
     }
     thiefs.log_in("ann", PASSWORD)?;
+    let early = scene.person("fay")?;
+    must_fail(&early, &["pool", "join", &invite], "this pool waits")?;
 
     scene.device("new")?.link(&ann)?;
     must_fail(&stolen, &["whoami"], "revoked")?;
-    must_fail(&scene.person("eve")?, &["pool", "join", &invite], "used up")?;
+    must_fail(&scene.person("eve")?, &["pool", "join", &unused], "used up")?;
+    must_fail(&early, &["pool", "join", &invite], "used up")?;
     must_fail(&thiefs, &["whoami"], "has ended")?;
     thiefs.log_in("ann", NEW_PASSWORD).map(drop)
 }
@@ -166,4 +169,18 @@ fn device_that_was_logged_out_since_the_restore_still_returns_its_revocation() -
     must_fail(&ann, &["whoami"], "has ended")?;
     assert!(format!("{:?}", stolen.log_in("ann", PASSWORD)).contains("revoked"));
     Ok(())
+}
+
+#[test]
+fn password_from_after_the_restore_outdates_one_that_a_fast_clock_has_dated_later() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let (ann, lost) = (scene.person("ann")?, scene.device("lost")?);
+    scene.back_up()?;
+    scene.sql("UPDATE meta.credentials SET changed_at = changed_at + interval '30 minutes'")?;
+    lost.log_in("ann", PASSWORD)?;
+    pools(&lost)?;
+    scene.restore()?;
+    ann.must_with(&["password", "--end-others"], &format!("{PASSWORD}\n{NEW_PASSWORD}\n"))?;
+    must_fail(&lost, &["whoami"], "has ended")?;
+    lost.log_in("ann", NEW_PASSWORD).map(drop)
 }
