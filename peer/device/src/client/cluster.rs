@@ -222,11 +222,16 @@ impl Cluster {
     }
 
     pub async fn devices(&self) -> Result<Vec<meta::Device>, ApiError> {
-        self.call_idempotent(|channel, request| async move {
+        let listed = self.call_idempotent(|channel, request| async move {
             let reply = DevicesClient::new(channel).list(request.wrap_request(meta::ListDevicesRequest {})).await?;
             Ok(reply.into_inner().devices)
-        })
-        .await
+        });
+        let devices = listed.await?;
+        // A revocation that this device has seen must come back with it after a restore.
+        if devices.iter().any(|device| device.revoked_at_us != 0) {
+            self.renew_ticket().await;
+        }
+        Ok(devices)
     }
 
     pub async fn rename_device(&self, device_id: &[u8], name: &str) -> Result<meta::Device, ApiError> {

@@ -60,7 +60,7 @@ impl Cluster {
         let reply = self.call_idempotent(|channel, request| async move {
             RecoveryClient::new(channel).register(request.wrap_request(message.clone())).await
         });
-        Ok((recovery, reply.await?.into_inner().revoked_devices))
+        Ok((recovery, self.then_renew_ticket(reply).await?.into_inner().revoked_devices))
     }
 
     /// Logs in with a recovery key, sets a new password and stores the account key.

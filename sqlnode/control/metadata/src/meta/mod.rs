@@ -59,6 +59,7 @@ pub(crate) mod pool_names;
 pub mod pools;
 pub mod presence;
 pub(crate) mod push_subscriptions;
+pub(crate) mod recovery_keys;
 pub(crate) mod recovery_wait;
 pub mod reports;
 pub mod restore;

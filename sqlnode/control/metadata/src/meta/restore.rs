@@ -3,7 +3,7 @@
 //! ```text
 //!   system.settings 'restore'   a random id and the time of the latest restore
 //!   meta.restored_accounts      the accounts that may have to wait
-//!   meta.renewed_passwords      the accounts whose password was set after a restore, which outdates earlier tickets
+//!   meta.renewed_secrets        the passwords and recovery keys that were set after a restore, which no ticket replaces
 //!   meta.recovering_pools       the pools that accept no new commits yet; `meta.returned_devices` has who has reported
 //!   meta.deleted_pools          tombstones, so that a device cannot return a pool that was deleted
 //! ```
@@ -22,7 +22,12 @@ pub(super) const TABLES: &[&str] = &[
         device_id uuid NOT NULL,
         PRIMARY KEY (pool_id, device_id)
     )",
-    "CREATE TABLE IF NOT EXISTS meta.renewed_passwords (account_id uuid PRIMARY KEY, restore_id uuid NOT NULL)",
+    "CREATE TABLE IF NOT EXISTS meta.renewed_secrets (
+        account_id uuid NOT NULL,
+        kind integer NOT NULL,
+        restore_id uuid NOT NULL,
+        PRIMARY KEY (account_id, kind)
+    )",
     "CREATE TABLE IF NOT EXISTS meta.deleted_pools (pool_id uuid PRIMARY KEY, deleted_at timestamptz NOT NULL)",
     "CREATE INDEX IF NOT EXISTS deleted_pools_by_age ON meta.deleted_pools (deleted_at)",
 ];
@@ -40,18 +45,24 @@ pub(crate) fn latest(tx: &mut Tx<'_>) -> Result<Option<Restore>, DbError> {
     row.map(|row| Ok(Restore { id: row.array(0)?, at_us: row.time_us(1)? })).transpose()
 }
 
-pub(crate) fn record_new_password(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
-    let Some(restore) = latest(tx)? else { return Ok(()) };
-    let sql = "INSERT INTO meta.renewed_passwords (account_id, restore_id) VALUES ($1, $2) \
-               ON CONFLICT (account_id) DO UPDATE SET restore_id = excluded.restore_id";
-    tx.execute(sql, &[uuid(&account.0), uuid(&restore.id)]).map(drop)
+#[derive(Clone, Copy)]
+pub(crate) enum Secret {
+    Password = 1,
+    RecoveryKey = 2,
 }
 
-/// Returns whether the password was set since the latest restore. Dates cannot tell, as the lost ones may be ahead.
-pub(super) fn has_new_password(tx: &mut Tx<'_>, account: AccountId) -> Result<bool, DbError> {
+pub(crate) fn record_renewal(tx: &mut Tx<'_>, account: AccountId, secret: Secret) -> Result<(), DbError> {
+    let Some(restore) = latest(tx)? else { return Ok(()) };
+    let sql = "INSERT INTO meta.renewed_secrets (account_id, kind, restore_id) VALUES ($1, $2, $3) \
+               ON CONFLICT (account_id, kind) DO UPDATE SET restore_id = excluded.restore_id";
+    tx.execute(sql, &[uuid(&account.0), Value::Int4(secret as i32), uuid(&restore.id)]).map(drop)
+}
+
+/// Returns whether the secret was set since the latest restore. Dates cannot tell, as the lost ones may be ahead.
+pub(super) fn is_renewed(tx: &mut Tx<'_>, account: AccountId, secret: Secret) -> Result<bool, DbError> {
     let Some(restore) = latest(tx)? else { return Ok(false) };
-    let sql = "SELECT restore_id FROM meta.renewed_passwords WHERE account_id = $1 AND restore_id = $2";
-    Ok(tx.query_opt(sql, &[uuid(&account.0), uuid(&restore.id)])?.is_some())
+    let sql = "SELECT kind FROM meta.renewed_secrets WHERE account_id = $1 AND kind = $2 AND restore_id = $3";
+    Ok(tx.query_opt(sql, &[uuid(&account.0), Value::Int4(secret as i32), uuid(&restore.id)])?.is_some())
 }
 
 /// Returns the value after which a presence or lease epoch starts if it has no row. The restore may have lost that

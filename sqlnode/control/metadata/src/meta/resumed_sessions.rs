@@ -9,8 +9,8 @@
 //! The last two do not count if the account's password was changed after them.
 
 use rockpool_proto::limits::GUEST_STAY_SECONDS;
+use rockpool_proto::meta::v1::TicketDevice;
 use rockpool_proto::meta::v1::resume_session_reply::Outcome;
-use rockpool_proto::meta::v1::{SessionTicket, TicketDevice};
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::{Action, Commit};
 use rockpool_types::Value;
@@ -20,9 +20,9 @@ use super::model::{Device, DeviceKind};
 use super::restore::Restore;
 use super::returned_accounts::{self, Effects, unusable_token_hash};
 use super::secrets::{DeviceProof, Token, token_hash};
-use super::session_tickets::{latest_session, password_changed_at_us};
+use super::session_tickets::{Ticket, latest_session, password_changed_at_us};
 use super::sessions::{self, REFRESH_TOKEN_TTL_US};
-use super::{accounts, validate};
+use super::{accounts, restore, validate};
 use crate::database::{DbError, Tx, time, uuid};
 
 /// A request to resume a session, whose signatures the caller has verified.
@@ -32,7 +32,7 @@ pub(crate) struct Resumption<'a> {
     pub(crate) kind: DeviceKind,
     pub(crate) refresh_token: Token,
     /// The device's own ticket.
-    pub(crate) ticket: Option<&'a SessionTicket>,
+    pub(crate) ticket: Option<&'a Ticket>,
     /// A commit that the device wrote and this cluster ordered.
     pub(crate) commit: Option<&'a Commit>,
 }
@@ -149,7 +149,7 @@ fn find_login(
     tx: &mut Tx<'_>,
     restore: Restore,
     device: &Device,
-    ticket: Option<&SessionTicket>,
+    ticket: Option<&Ticket>,
 ) -> Result<Result<Login, Outcome>, DbError> {
     let (account, holder) = (device.account, ticket.and_then(|ticket| ticket.device.as_ref()));
     let latest = latest_session(tx, device.id)?;
@@ -175,6 +175,6 @@ fn find_login(
     let has_ended = latest.is_some_and(|ended| ended.created_at_us >= login.at_us || ended.id == login.session);
     let is_stale = expires_at_us <= tx.now_us()
         || password_changed_at_us(tx, account)? > Some(valid_at_us)
-        || super::restore::has_new_password(tx, account)?;
+        || restore::is_renewed(tx, account, restore::Secret::Password)?;
     Ok(if has_ended || is_stale { Err(Outcome::Ended) } else { Ok(login) })
 }

@@ -3,7 +3,7 @@
 //! A commit gives only ids, keys and a login name. The resulting *placeholder* account has no password, and the
 //! placeholder device has never been seen. They reserve the name until the owner's ticket completes them.
 
-use rockpool_proto::meta::v1::{self as wire, SessionTicket, TicketDevice};
+use rockpool_proto::meta::v1::{self as wire, TicketDevice};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_types::Value;
 
@@ -11,8 +11,9 @@ use super::model::{Account, AccountKind, DeviceKind};
 use super::passwords::PasswordHash;
 use super::presence::EndedPresence;
 use super::secrets::device_id;
+use super::session_tickets::Ticket;
 use super::validate::{self, LoginName};
-use super::{accounts, session_tickets, sessions, unlinked_devices};
+use super::{accounts, restore, session_tickets, sessions, unlinked_devices};
 use crate::database::{DbError, Tx, time, uuid};
 
 /// The number of characters of a taken login name that its replacement starts with.
@@ -146,19 +147,15 @@ pub(super) fn revoke_own_device(
     if accounts::device(tx, id)?
         .is_some_and(|device| device.account == account && device.revoked_at_us.is_none_or(|us| us > at_us))
     {
-        super::restore::discard_late(tx, None, id, at_us)?;
+        restore::discard_late(tx, None, id, at_us)?;
         effects.to_revoke.push((id, at_us));
     }
     Ok(())
 }
 
-/// Applies a ticket from before the restore: its account, its password if that is newer, and the revocations and
+/// Applies a ticket from before the restore: its account, its secrets if they are newer, and the revocations and
 /// logouts of the account's other devices. Tickets may be applied in any order, and repeatedly. Returns the account.
-pub(crate) fn apply_ticket(
-    tx: &mut Tx<'_>,
-    ticket: &SessionTicket,
-    effects: &mut Effects,
-) -> Result<AccountId, DbError> {
+pub(crate) fn apply_ticket(tx: &mut Tx<'_>, ticket: &Ticket, effects: &mut Effects) -> Result<AccountId, DbError> {
     let account = ticket.account.clone().unwrap_or_default();
     let id = AccountId(validate::bytes("ticket's account", &account.account_id)?);
     let known = find_account(tx, id)?;
@@ -173,7 +170,7 @@ pub(crate) fn apply_ticket(
         effects.changed_pools.extend(accounts::touch_pools(tx, id)?);
     }
     if let Some(password) = ticket.password.as_ref().filter(|password| Some(password.changed_at_us) > changed_at_us)
-        && !super::restore::has_new_password(tx, id)?
+        && !restore::is_renewed(tx, id, restore::Secret::Password)?
     {
         let (memory_kib, passes) = (password.memory_kib, password.passes);
         let hash = PasswordHash { memory_kib, passes, salt: password.salt.to_vec(), hash: password.hash.to_vec() };
@@ -182,6 +179,7 @@ pub(crate) fn apply_ticket(
         tx.execute(sql, &[uuid(&id.0), time(password.changed_at_us)])?;
         end_logins_by_old_password(tx, id, effects)?;
     }
+    super::recovery_keys::take_back(tx, id, &ticket.recovery)?;
     // This precedes the placeholders, which would otherwise count as linked.
     for device in ticket.device.iter().chain(&ticket.ended) {
         let mark = if device.is_unlinked { unlinked_devices::mark_if_new } else { unlinked_devices::mark_linked };
@@ -200,7 +198,7 @@ pub(crate) fn apply_ticket(
 
 /// Ends the sessions that began after the restore and rest on a password alone, since that was outdated.
 fn end_logins_by_old_password(tx: &mut Tx<'_>, account: AccountId, effects: &mut Effects) -> Result<(), DbError> {
-    let Some(restore) = super::restore::latest(tx)? else { return Ok(()) };
+    let Some(restore) = restore::latest(tx)? else { return Ok(()) };
     for login in sessions::list_logins(tx, account)? {
         if login.ended_at_us.is_none()
             && login.at_us > restore.at_us

@@ -2,7 +2,7 @@
 //! stores. Only a restored cluster reads one.
 //!
 //! ```text
-//!   format (1 byte) || salt (16 bytes) || ChaCha20-Poly1305 ciphertext of a SessionTicket
+//!   format (1 byte) || salt (16 bytes) || ChaCha20-Poly1305 ciphertext of a SessionTicket and a RecoveryRecord
 //! ```
 //!
 //! Each ticket has its own key, derived from the salt and the sequencer's secret, which every backup holds.
@@ -15,10 +15,25 @@ use rockpool_proto::{AccountId, DeviceId};
 use zeroize::Zeroizing;
 
 use super::model::{Caller, Device};
+use super::recovery_keys::{self, RecoveryRecord};
 use super::{accounts, restore, unlinked_devices};
 use crate::database::{DbError, Tx, uuid};
 
 const FORMAT: u8 = 1;
+
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct Ticket {
+    session: SessionTicket,
+    pub(super) recovery: RecoveryRecord,
+}
+
+impl std::ops::Deref for Ticket {
+    type Target = SessionTicket;
+
+    fn deref(&self) -> &SessionTicket {
+        &self.session
+    }
+}
 
 /// Encrypts and decrypts session tickets.
 pub(crate) struct TicketCipher(Zeroizing<[u8; 32]>);
@@ -34,17 +49,19 @@ impl TicketCipher {
     }
 
     /// Encrypts a ticket. `salt` must be random.
-    pub(crate) fn seal(&self, salt: [u8; 16], ticket: &SessionTicket) -> Bytes {
-        let ((key, nonce), mut sealed) = (self.key(&salt), ticket.encode_to_vec());
+    pub(crate) fn seal(&self, salt: [u8; 16], ticket: &Ticket) -> Bytes {
+        let ((key, nonce), mut sealed) = (self.key(&salt), ticket.session.encode_to_vec());
+        sealed.extend(ticket.recovery.encode_to_vec());
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut sealed).expect("a ticket is below the cipher's limit");
         [&[FORMAT][..], &salt, &sealed].concat().into()
     }
 
     /// Decrypts a ticket, or returns `None` if this cluster did not issue it.
-    pub(crate) fn open(&self, sealed: &[u8]) -> Option<SessionTicket> {
+    pub(crate) fn open(&self, sealed: &[u8]) -> Option<Ticket> {
         let (salt, sealed) = sealed.strip_prefix(&[FORMAT])?.split_first_chunk()?;
         let ((key, nonce), mut sealed) = (self.key(salt), sealed.to_vec());
-        SessionTicket::decode(&*key.open_in_place(nonce, Aad::empty(), &mut sealed).ok()?).ok()
+        let plain = &*key.open_in_place(nonce, Aad::empty(), &mut sealed).ok()?;
+        Some(Ticket { session: SessionTicket::decode(plain).ok()?, recovery: RecoveryRecord::decode(plain).ok()? })
     }
 }
 
@@ -78,7 +95,7 @@ pub(super) fn password_changed_at_us(tx: &mut Tx<'_>, account: AccountId) -> Res
 }
 
 /// Reads the content of a new ticket for the caller.
-pub(crate) fn issue(tx: &mut Tx<'_>, caller: &Caller) -> Result<SessionTicket, DbError> {
+pub(crate) fn issue(tx: &mut Tx<'_>, caller: &Caller) -> Result<Ticket, DbError> {
     let password = accounts::read_password_hash(tx, caller.account)?.zip(password_changed_at_us(tx, caller.account)?);
     let mut ticket = SessionTicket {
         restore_id: restore::latest(tx)?.map(|restore| Bytes::copy_from_slice(&restore.id)).unwrap_or_default(),
@@ -102,7 +119,7 @@ pub(crate) fn issue(tx: &mut Tx<'_>, caller: &Caller) -> Result<SessionTicket, D
             ticket.ended.push(described);
         }
     }
-    Ok(ticket)
+    Ok(Ticket { session: ticket, recovery: recovery_keys::read(tx, caller.account)? })
 }
 
 fn describe_device(tx: &mut Tx<'_>, device: &Device) -> Result<TicketDevice, DbError> {
@@ -130,7 +147,8 @@ mod tests {
 
     #[test]
     fn ticket_opens_only_unchanged_and_at_its_own_cluster() {
-        let (cipher, ticket) = (TicketCipher::new(&[1; 32]), SessionTicket { issued_at_us: 7, ..Default::default() });
+        let (cipher, session) = (TicketCipher::new(&[1; 32]), SessionTicket { issued_at_us: 7, ..Default::default() });
+        let ticket = Ticket { session, ..Ticket::default() };
         let sealed = cipher.seal([2; 16], &ticket);
         assert_eq!(cipher.open(&sealed), Some(ticket));
         assert_eq!(TicketCipher::new(&[3; 32]).open(&sealed), None);

@@ -37,7 +37,7 @@ impl Accounts for Services {
             confirm_password(tx, &caller, &checked)?;
             if is_new || request.end_other_sessions {
                 account_wait::must_be_over(tx, &self.shared.ledgers, caller.account)?;
-                restore::record_new_password(tx, caller.account)?;
+                restore::record_renewal(tx, caller.account, restore::Secret::Password)?;
             } else if account_wait::awaited(tx, &self.shared.ledgers, caller.account)?.is_some() {
                 // A later date on this password would keep a lost one from returning.
                 return Ok((0, Vec::new()));

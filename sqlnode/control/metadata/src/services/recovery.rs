@@ -20,7 +20,7 @@ use crate::meta::model::Caller;
 use crate::meta::passwords::ClientClass;
 use crate::meta::presence::{self, EndedPresence};
 use crate::meta::{
-    account_wait, accounts, passkeys, restore, secret_generations, sessions, unlinked_devices, validate,
+    account_wait, accounts, passkeys, recovery_keys, restore, secret_generations, sessions, unlinked_devices, validate,
 };
 use crate::rate_limits::CallKind;
 
@@ -48,6 +48,9 @@ impl Recovery for Services {
         let checked = self.verify_password(&caller, &request.password).await?;
         let registered = self.database().transaction(|tx| {
             confirm_password(tx, &caller, &checked)?;
+            // After a restore the latest key wins, so the dates must rise whatever the clock does.
+            let changed_us = recovery_keys::read(tx, caller.account)?.changed_at_us.saturating_add(1).max(tx.now_us());
+            restore::record_renewal(tx, caller.account, restore::Secret::RecoveryKey)?;
             let account = uuid(&caller.account.0);
             let sql = "DELETE FROM meta.account_keys WHERE account_id = $1 RETURNING account_key";
             let before = tx.query_opt(sql, std::slice::from_ref(&account))?.map(|row| row.array(0)).transpose()?;
@@ -67,7 +70,7 @@ impl Recovery for Services {
             let made = tx.execute(
                 "INSERT INTO meta.account_keys (account_id, account_key, recovery_key, sealed_secret, changed_at) \
                  VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING",
-                &[account, Value::bytes(key.0), Value::bytes(recovery_key), Value::bytes(sealed), time(tx.now_us())],
+                &[account, Value::bytes(key.0), Value::bytes(recovery_key), Value::bytes(sealed), time(changed_us)],
             )?;
             if made == 0 {
                 return Err(
@@ -108,7 +111,7 @@ impl Recovery for Services {
             let (account, sealed) = find_by_recovery_key(tx, &request.recovery_key)?;
             accounts::set_password(tx, account, &hash)?;
             account_wait::end(tx, account)?;
-            restore::record_new_password(tx, account)?;
+            restore::record_renewal(tx, account, restore::Secret::Password)?;
             unlinked_devices::mark_linked(tx, claim.proof.id)?;
             Ok((account, (sealed, revoke_access(tx, account)?)))
         });

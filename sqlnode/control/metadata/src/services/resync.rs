@@ -45,7 +45,7 @@ impl Resync for Services {
             None => self.database().transaction(|tx| session_tickets::issue(tx, &caller)).await?,
         };
         let sealed = self.shared.tickets.seal(self.database().environment().random(), &ticket);
-        Ok(Response::new(wire::RenewTicketReply { ticket: sealed, restore_id: ticket.restore_id }))
+        Ok(Response::new(wire::RenewTicketReply { ticket: sealed, restore_id: ticket.restore_id.clone() }))
     }
 
     async fn resume_session(

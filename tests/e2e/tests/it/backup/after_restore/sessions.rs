@@ -184,3 +184,36 @@ fn password_from_after_the_restore_outdates_one_that_a_fast_clock_has_dated_late
     must_fail(&lost, &["whoami"], "has ended")?;
     lost.log_in("ann", NEW_PASSWORD).map(drop)
 }
+
+#[test]
+fn new_account_key_returns_with_its_revocations_and_its_recovery_key() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let (lost, new, last) = (scene.person("ann")?, scene.device("new")?, scene.device("last")?);
+    let old_key = lost.must_with(&["account", "recovery-key"], PASSWORD)?;
+    scene.back_up()?;
+    new.log_in("ann", PASSWORD)?;
+    let new_key = new.must_with(&["account", "new-key", "--yes"], PASSWORD)?;
+    scene.restore()?;
+
+    pools(&new)?;
+    must_fail(&lost, &["whoami"], "revoked")?;
+    let recover = |key: &serde_json::Value| {
+        last.must_with(&["recover"], &format!("{}\n{PASSWORD}\n", key["recovery_key"].as_str().context("a key")?))
+    };
+    assert!(format!("{:?}", recover(&old_key)).contains("not known here"));
+    recover(&new_key).map(drop)
+}
+
+#[test]
+fn revocation_returns_with_a_device_that_has_only_listed_it() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let (ann, stolen, borrowed) = (scene.person("ann")?, scene.device("stolen")?, scene.device("borrowed")?);
+    stolen.link(&ann)?;
+    scene.back_up()?;
+    borrowed.log_in("ann", PASSWORD)?;
+    borrowed.must(&["device", "revoke", "stolen"])?;
+    ann.must(&["device", "ls"])?;
+    scene.restore()?;
+    pools(&ann)?;
+    must_fail(&stolen, &["whoami"], "revoked")
+}
