@@ -52,6 +52,13 @@ pub(super) fn pending_offers(peer: &Peer, device: DeviceId, rule: &AcceptRule) -
     offers
 }
 
+/// Returns the accepted offers that have no download yet, as many as may wait for a source.
+pub(super) fn unlisted_offers(open: &OpenPool, manager: &DownloadManager<ApiError>) -> BTreeSet<Root> {
+    let pending = open.accept_rules().into_iter().flat_map(|(device, rule)| pending_offers(open.peer(), device, &rule));
+    let room = BUSY_DOWNLOADS_MAX.saturating_sub(manager.running().count());
+    pending.map(|(_, root)| root).filter(|root| manager.record(*root).is_none()).take(room).collect()
+}
+
 /// Records these offers, and folds the oldest records into the rule's counter.
 pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule, offers: &[(EntryId, Root)]) {
     let pins = offers.iter().filter_map(|(id, _)| peer.log().pin_of(*id));

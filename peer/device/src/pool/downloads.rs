@@ -226,8 +226,9 @@ impl Downloads {
 
     /// Starts and evicts the downloads of the pool's mirror. Call it when offers change, and every few seconds.
     pub fn update_mirror(&mut self, open: &mut OpenPool) {
+        let awaited = accepting::unlisted_offers(open, &self.manager);
         let Some(mirror) = &mut open.mirror else { return };
-        for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager) {
+        for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager, &awaited) {
             if let Request::Get { offer, .. } = &request
                 && let Some(manifest) = open.mirror.as_ref().and_then(|it| it.manifests.get(&offer.root)).cloned()
             {

@@ -74,8 +74,15 @@ impl Mirror {
         record.destination.folder.iter().rev().skip(1).take(2).eq(self.folder.iter().rev().take(2))
     }
 
-    /// Returns the requests that bring the downloads in line with the open offers and the limit.
-    pub(super) fn update(&mut self, now: Time, peer: &Peer, manager: &DownloadManager<ApiError>) -> Vec<Request> {
+    /// Returns the requests that bring the downloads in line with the open offers and the limit. An offer in `awaited`
+    /// starts even without a seeder, so that the list of downloads says what it waits for.
+    pub(super) fn update(
+        &mut self,
+        now: Time,
+        peer: &Peer,
+        manager: &DownloadManager<ApiError>,
+        awaited: &BTreeSet<Root>,
+    ) -> Vec<Request> {
         let records = Vec::from_iter(manager.records().filter(|(_, record)| self.contains(record)));
         self.manifests.retain(|root, _| self.on_disk.contains(root));
         self.manifests
@@ -115,7 +122,10 @@ impl Mirror {
                 let is_at_hand = self.manifests.contains_key(&root)
                     && !self.evicted.contains(&root)
                     && record.is_none_or(|it| !self.contains(it));
-                let is_available = is_at_hand || peer.present().contains(&id.device) || peer.seeders_in_reach(root) > 0;
+                let is_available = is_at_hand
+                    || (awaited.contains(&root) && !self.evicted.contains(&root))
+                    || peer.present().contains(&id.device)
+                    || peer.seeders_in_reach(root) > 0;
                 candidates.push(Candidate { root, bytes, is_available, is_complete: is_complete(root) });
                 by_root.entry(root).or_insert((id, offer));
             }
@@ -154,7 +164,7 @@ impl Mirror {
             .filter(|root| peer.seeders_in_reach(**root) > 0 && !peer.is_download_waiting(**root))
             .count();
         let unavailable = candidates.iter().filter(|it| !it.is_available && !it.is_complete).map(|it| it.root);
-        self.queued = plan.fetch.iter().copied().chain(unavailable).collect();
+        self.queued = plan.fetch.iter().copied().chain(unavailable.filter(|root| !awaited.contains(root))).collect();
         plan.fetch.truncate(DOWNLOADS_MAX.saturating_sub(busy));
         // A download that is neither idle nor running is being deleted already, or is about to start or end.
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
