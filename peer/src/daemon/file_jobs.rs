@@ -122,9 +122,8 @@ fn open(
 
 /// Checks every item against the disk, hashing each file that could be complete.
 fn audit(files: Download, earlier: &[EarlierDownload], trash: &mut TrashBatch) -> Result<JobOutput, DiskError> {
-    for (old, manifest) in replaced(earlier) {
-        files.make_room_among(&open(manifest.clone(), old)?, was_created_by(old), trash)?;
-    }
+    let opened = replaced(earlier).map(|(old, manifest)| Ok((open(manifest.clone(), old)?, was_created_by(old))));
+    files.make_room_among(opened, trash)?;
     let states = (0..).zip(files.manifest().items()).map(|(position, _)| {
         Ok(match files.audit(position)? {
             ItemDiskState::Finished => FileState::Complete,

@@ -73,38 +73,74 @@ impl Download {
         Ok(())
     }
 
-    /// Removes the unedited files and the folders that `old` created where this download needs the other kind. They
-    /// cannot wait until the download is complete, since a folder has no numbered name.
-    pub(crate) fn make_room_among(
+    /// Removes the unedited files and the folders that `earlier` downloads created where this one needs the other kind.
+    /// They cannot wait until the download is complete, since a folder has no numbered name. A folder that also holds
+    /// anything else stays whole.
+    pub(crate) fn make_room_among<F: Fn(u32, &OsStr) -> bool>(
         &self,
-        old: &Download,
-        was_created: impl Fn(u32, &OsStr) -> bool,
+        earlier: impl Iterator<Item = Result<(Download, F)>>,
         trash: &mut TrashBatch,
     ) -> Result<()> {
-        if old.root_path != self.root_path {
-            return Ok(());
-        }
-        old.unlock_folders();
-        let items = self.manifest.items();
-        let is_wanted_as = |path: &[FileName], is_file: bool| {
-            let position = items.binary_search_by(|it| it.path.as_slice().cmp(path));
-            position.is_ok_and(|at| items[at].is_file() == is_file && !self.is_skipped(at as u32))
-        };
-        let is_in_the_way = |item: &Item| {
-            is_wanted_as(&item.path, !item.is_file())
-                || (1..item.path.len()).any(|depth| is_wanted_as(&item.path[..depth], true))
-        };
-        for (at, item) in indexed_files(&old.manifest).filter(|(_, item)| is_in_the_way(item)) {
-            if let Some((parent, name, stamp)) = old.find_unedited(item)?
-                && was_created(at, &name)
-                && stamp_of(&parent, &name).is_ok_and(|now| now == stamp)
-            {
-                let path = old.layout.local_path(&item.path).with_file_name(&name);
-                trash.take(&parent, &name, &self.root_path, &path).map_err(|error| self.io_error(Some(item), error))?;
+        // The files and folders that may go, by their paths. Only files have a stamp.
+        let (mut removable, mut obstacles) = (BTreeMap::new(), BTreeSet::new());
+        for opened in earlier {
+            let (old, was_created) = opened?;
+            if old.root_path != self.root_path {
+                continue;
+            }
+            old.unlock_folders();
+            let made = BTreeSet::from_iter(old.made());
+            for (at, item) in (0..).zip(old.manifest.items()) {
+                let Some(needed) = self.path_blocked_by(item) else { continue };
+                obstacles.insert(old.layout.local_path(needed));
+                let path = old.layout.local_path(&item.path);
+                if made.contains(&at) && matches!(old.open_parent_folder(item, IfMissing::Skip), Ok(Some(_))) {
+                    removable.entry(path).or_insert(None);
+                } else if let Some((_, name, stamp)) = old.find_unedited(item)?
+                    && was_created(at, &name)
+                {
+                    removable.insert(path.with_file_name(name), Some(stamp));
+                }
             }
         }
-        old.remove_empty_folders(is_in_the_way);
+        let list = |folder: &Path| self.root.read_dir(folder).into_iter().flatten().flatten();
+        for obstacle in obstacles.iter().filter(|path| removable.contains_key(*path)) {
+            let tree = Vec::from_iter(removable.range(obstacle.clone()..).take_while(|it| it.0.starts_with(obstacle)));
+            // Names are counted, since a file system may list them in another spelling.
+            let folders = tree.iter().filter(|(_, stamp)| stamp.is_none());
+            let ours = tree.iter().filter(|(path, _)| self.root.symlink_metadata(path).is_ok()).count();
+            if folders.flat_map(|(path, _)| list(path)).count() >= ours {
+                continue;
+            }
+            for (path, stamp) in tree.into_iter().rev() {
+                self.remove_obstacle(path, *stamp, trash).map_err(|error| self.io_error(None, error))?;
+            }
+        }
         Ok(())
+    }
+
+    /// Returns the path at which an earlier download's item, or a folder above it, is of the wrong kind for this one.
+    fn path_blocked_by<'a>(&self, item: &'a Item) -> Option<&'a [FileName]> {
+        let items = self.manifest.items();
+        (1..=item.path.len()).map(|depth| &item.path[..depth]).find(|path| {
+            let is_file = item.is_file() && path.len() == item.path.len();
+            let position = items.binary_search_by(|it| it.path.as_slice().cmp(path));
+            position.is_ok_and(|at| items[at].is_file() != is_file && !self.is_skipped(at as u32))
+        })
+    }
+
+    /// Moves a file that still has `stamp` to the trash, or removes an empty folder.
+    fn remove_obstacle(&self, path: &Path, stamp: Option<FileStamp>, trash: &mut TrashBatch) -> io::Result<()> {
+        let Some(((stamp, folder), name)) = stamp.zip(path.parent()).zip(path.file_name()) else {
+            let _ = self.root.remove_dir(path);
+            return Ok(());
+        };
+        match self.root.open_dir(Path::new(".").join(folder)) {
+            Ok(parent) if stamp_of(&parent, name).is_ok_and(|now| now == stamp) => {
+                trash.take(&parent, name, &self.root_path, path)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Removes the chosen folders that this download created, unless they hold anything.

@@ -163,3 +163,22 @@ async fn pipes_carry_exact_bytes_and_leave_no_copies() {
     bob.expect(&["get", &id, "--to", "-", "--only", "b"], 2, &["was downloaded into"]).await;
     assert_eq!(list_files(&bob.folder().join("in")), ["p/a=1"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn folder_that_cannot_make_room_for_a_file_stays_whole() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    let (from, to) = (ann.folder().join("p"), bob.folder().join("in/p"));
+    write_files(&from, &[("d/x", "1"), ("d/e/y", "2"), ("f/z", "3")]);
+    bob.expect(&["get", &ann.send_to(&bob, &["p"]).await, "--to", "in"], 0, &[]).await;
+    write_files(&to, &[("d/e/mine", "mine")]);
+
+    fs::remove_dir_all(&from).unwrap();
+    write_files(&from, &[("d", "4"), ("f", "5"), ("g", "6")]);
+    // A partial download prunes nothing, like `accept`.
+    let id = ann.send_to(&bob, &["p"]).await;
+    bob.expect(&["get", &id, "--to", "in", "--replace", "--only", "p/d", "--only", "p/f"], 0, &[]).await;
+    let mut files = list_files(&to);
+    files.sort();
+    assert_eq!(files, ["d (1)=4", "d/e/mine=mine", "d/e/y=2", "d/x=1", "f=5"]);
+}
