@@ -26,6 +26,13 @@ pub struct StoredWarning {
     pub warning: WarningView,
 }
 
+impl StoredWarning {
+    /// Returns whether both are of one kind, going by their first words.
+    fn is_like(&self, other: &StoredWarning) -> bool {
+        self.warning.text.split(' ').take(2).eq(other.warning.text.split(' ').take(2))
+    }
+}
+
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
     version: u32,
@@ -34,7 +41,7 @@ struct Versioned<T> {
 
 impl Home {
     /// Stores a warning until [`Home::take_warnings`]. One that is stored already moves to the end, since it may undo
-    /// those after it. In a full list, only a warning with a remedy is stored, in place of the oldest without one.
+    /// those after it. A full list drops the newest of the most frequent kind, sparing those with a remedy.
     pub fn store_warning(&self, at_ms: u64, pool: &str, warning: WarningView) -> Result<(), ApiError> {
         let _held = self.files.lock(LOCK_FILE)?;
         let mut items = self.read_warnings()?;
@@ -43,12 +50,13 @@ impl Home {
             return Ok(());
         }
         items.retain(|stored| !is_same(stored));
-        if items.len() >= WARNINGS_MAX {
-            let minor = items.iter().position(|stored| stored.warning.remedy.is_none());
-            let Some(minor) = minor.filter(|_| warning.remedy.is_some()) else { return Ok(()) };
+        items.push(StoredWarning { at_ms, pool: pool.to_owned(), warning });
+        if items.len() > WARNINGS_MAX {
+            let count_like = |at: &usize| items.iter().filter(|other| other.is_like(&items[*at])).count();
+            let minor = (0..items.len()).filter(|at| items[*at].warning.remedy.is_none()).max_by_key(count_like);
+            let Some(minor) = minor.filter(|at| at + 1 < items.len()) else { return Ok(()) };
             items.remove(minor);
         }
-        items.push(StoredWarning { at_ms, pool: pool.to_owned(), warning });
         self.write_json(WARNINGS_FILE, &Versioned { version: FORMAT_VERSION, items })
     }
 

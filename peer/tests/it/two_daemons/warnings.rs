@@ -73,3 +73,15 @@ fn repeated_warning_moves_to_the_end() {
     let stored = home.take_warnings().unwrap();
     assert_eq!(Vec::from_iter(stored.iter().map(|it| (it.at_ms, it.warning.text.as_str()))), [(2, "off"), (3, "on")]);
 }
+
+#[test]
+fn frequent_warnings_make_room_for_a_rare_one() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
+    let frequent = (0..40).map(|number| format!("the earlier {number} went to the trash"));
+    for text in ["first".to_owned()].into_iter().chain(frequent).chain(["last".to_owned()]) {
+        home.store_warning(1, "reef", text.into()).unwrap();
+    }
+    let stored = home.take_warnings().unwrap();
+    assert_eq!((stored.len(), &*stored[0].warning.text, &*stored[31].warning.text), (32, "first", "last"));
+}
