@@ -228,7 +228,8 @@ impl TrashBatch {
         };
         take().map_err(|error: io::Error| {
             io::Error::other(format!(
-                "the old file stays, as it cannot go to the trash: {error}. For room: rockpool trash empty"
+                "the old file stays, as it cannot go to the trash: {error}. Free some space on the home's disk, \
+                 or run: rockpool trash empty"
             ))
         })
     }

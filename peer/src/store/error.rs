@@ -8,7 +8,7 @@ use crate::api::{ApiError, ErrorCode};
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
     /// The file cannot be opened, read or written.
-    #[error("the local store: {0}")]
+    #[error("the local store: {}", describe(.0))]
     Database(#[from] redb::Error),
     /// The store was written by a later version of this program.
     #[error("the local store was written by a later version of rockpool: use that one")]
@@ -16,6 +16,13 @@ pub enum StoreError {
     /// A record does not decode, or the file fails its checksums.
     #[error("the local store holds a damaged {0}")]
     Damaged(&'static str),
+}
+
+fn describe(error: &redb::Error) -> String {
+    match error {
+        redb::Error::PreviousIo => "a write has failed. If the disk is full, free some space".to_owned(),
+        other => other.to_string(),
+    }
 }
 
 macro_rules! database_errors {

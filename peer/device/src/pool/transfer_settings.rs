@@ -157,8 +157,14 @@ impl OpenPool {
     }
 
     pub(super) fn handle_mirror_request(&mut self, disk_bytes: Option<u64>) -> Result<Reply, ApiError> {
-        let text = "a browser tab cannot keep files for the others. Use the rockpool program";
-        let mirror = self.mirror.as_mut().ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))?;
+        let Some(mirror) = &mut self.mirror else {
+            self.home.mirror_limit(self.pool)?;
+            let text = match cfg!(target_arch = "wasm32") {
+                true => "a browser tab cannot keep files for the others. Use the rockpool program",
+                false => "the mirror could not start when the pool was opened. Close the pool and open it again",
+            };
+            return Err(ApiError::new(ErrorCode::Invalid, text));
+        };
         if let Some(limit) = disk_bytes.map(NonZeroU64::new) {
             self.home.save_mirror_limit(self.pool, limit)?;
             (mirror.limit, self.has_new_offers) = (limit, true);

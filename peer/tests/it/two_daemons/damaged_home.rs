@@ -117,3 +117,17 @@ async fn store_with_a_zeroed_or_altered_page_is_read_whole_or_refused_unchanged(
     }
     assert!(refusals > 10, "{refusals}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_request_names_damaged_settings_and_says_what_follows_their_repair() {
+    let hub = Hub::start().await;
+    let ann = used_device(&hub).await;
+    let path = ann.home.root().join("mirrors.json");
+    fs::write(&path, "{x").unwrap();
+    let daemon = hub::start_daemon(&ann.home, "ann", hub.address).await;
+    for words in ["mirrors.json is damaged", "open it again"] {
+        let reply = wait_for_final_reply(&mut daemon.ask(Request::Mirror { disk_bytes: None }).await).await;
+        assert!(reply.as_ref().is_err_and(|error| error.message.contains(words)), "{reply:?}");
+        fs::write(&path, "{}").unwrap();
+    }
+}
