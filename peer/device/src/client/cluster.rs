@@ -206,7 +206,6 @@ impl Cluster {
             Err(error) if error.code == ErrorCode::Denied => {} // the session had already ended
             Err(error) => return Err(error),
         }
-        self.shared.home.update_resync_state(|state| state.ticket.clear());
         self.shared.home.forget_session()
     }
 
@@ -460,6 +459,7 @@ impl Cluster {
     where
         F: Future<Output = Result<T, Status>>,
     {
+        Box::pin(self.return_ticket()).await?;
         match self.call_with_failover(true, call).await {
             // A suspended or expired account is refused with the same code as a revoked device.
             Err(status) if status.code() == Code::PermissionDenied => match self.erase_keys_if_revoked().await? {

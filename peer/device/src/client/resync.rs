@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   access token refused -> Refresh -> token unknown -> ResumeSession -> Refresh
+//!   login -> ResumeSession without a token -> the login
 //!   new access token -> RenewTicket -> a new restore id -> ReturnCommits for each pool -> the original call
 //! ```
 //!
@@ -212,11 +213,9 @@ impl Cluster {
         if state.ended_token == token {
             return Ok(None);
         }
-        let kind = if cfg!(target_arch = "wasm32") { DeviceType::Browser } else { DeviceType::Desktop };
-        let device = DeviceIdentity::of(&home.device_secret()?, session.device_name.clone(), kind);
         let request = &meta::ResumeSessionRequest {
             commit: self.own_commit()?.map(|commit| commit.to_wire()),
-            device: Some(device.signed_claim(self.fetch_challenge().await?)),
+            device: Some(self.own_claim(&session.device_name).await?),
             refresh_token: hex::decode(&session.refresh_token).unwrap_or_default().into(),
             ticket: hex::decode(&state.ticket).unwrap_or_default().into(),
         };
@@ -247,10 +246,32 @@ impl Cluster {
                 Err(ApiError::new(ErrorCode::Denied, UNKNOWN_DEVICE_CAUSE).with_remedy(Remedy::WaitForCluster, &advice))
             }
             _ => {
-                home.update_resync_state(|state| (state.ended_token, state.ticket) = (token, String::new()));
+                home.update_resync_state(|state| state.ended_token = token);
                 Ok(None)
             }
         }
+    }
+
+    /// Hands in the ticket of an earlier session, so that a restored cluster checks a login against the newest secrets.
+    pub(super) async fn return_ticket(&self) -> Result<(), ApiError> {
+        let ticket = hex::decode(self.home().resync_state().ticket).unwrap_or_default();
+        if ticket.is_empty() {
+            return Ok(());
+        }
+        let device = Some(self.own_claim("logged out").await?);
+        let request = &meta::ResumeSessionRequest { device, ticket: ticket.into(), ..Default::default() };
+        let resume = |channel| async move { ResyncClient::new(channel).resume_session(request.clone()).await };
+        // Earlier releases refuse this. They get the ticket after the login.
+        if let Err(status) = self.call_with_failover(true, resume).await {
+            tracing::debug!(%status, "could not return the session ticket");
+        }
+        Ok(())
+    }
+
+    async fn own_claim(&self, name: &str) -> Result<meta::DeviceClaim, ApiError> {
+        let kind = if cfg!(target_arch = "wasm32") { DeviceType::Browser } else { DeviceType::Desktop };
+        let device = DeviceIdentity::of(&self.home().device_secret()?, name.to_owned(), kind);
+        Ok(device.signed_claim(self.fetch_challenge().await?))
     }
 
     /// Returns a commit that this device wrote, preferably the newest that has the account's login name.

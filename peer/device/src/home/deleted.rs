@@ -12,6 +12,10 @@ impl Home {
     }
 
     pub(crate) fn set_account_deleted(&self, is_deleted: bool) {
+        if is_deleted {
+            // It would create the account again at a restored cluster.
+            self.update_resync_state(|state| state.ticket.clear());
+        }
         let stored = match is_deleted {
             _ if is_deleted == self.is_account_deleted() => Ok(()),
             true => self.write_json(FILE_NAME, &serde_json::json!({ "format": 1 })),

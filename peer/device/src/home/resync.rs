@@ -25,7 +25,7 @@ struct Versioned<T> {
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ResyncState {
-    /// The newest session ticket, in hex.
+    /// The newest session ticket, in hex. It outlasts its session, as it may be the only record of a change.
     pub(crate) ticket: String,
     /// The cluster's latest restore after which this device has returned its commits, in hex; empty if none.
     pub(crate) restore_id: String,

@@ -240,14 +240,16 @@ pub fn admit_device(
             let text = "This device was revoked and stays so. Log in with a new device key.";
             return refused(RefusalKind::Forbidden, text);
         }
+        // The placeholder of a device that a restore has lost has no name yet.
+        let name = if known.last_seen_us.is_none() { name.to_owned() } else { known.name.clone() };
         tx.execute(
-            "UPDATE meta.devices SET last_seen_at = $2 WHERE device_id = $1",
-            &[uuid(proof.id.as_bytes()), time(now_us)],
+            "UPDATE meta.devices SET last_seen_at = $2, name = $3 WHERE device_id = $1",
+            &[uuid(proof.id.as_bytes()), time(now_us), Value::text(&name)],
         )?;
         let key_record =
             Some(exchange_keys::store_key_record(tx, proof.id, known.key_record.clone(), &proof.key_record)?);
         let news = if known.key_record == key_record { Vec::new() } else { touch_pools(tx, owner)? };
-        return Ok((Device { key_record, last_seen_us: Some(now_us), ..known }, news));
+        return Ok((Device { name, key_record, last_seen_us: Some(now_us), ..known }, news));
     }
     let ever = tx.query_one(
         "SELECT count(*), count(revoked_at) FROM meta.devices WHERE account_id = $1",

@@ -68,10 +68,7 @@ pub(crate) fn resume(
     let id = request.proof.id;
     let ticket = request.ticket.filter(|ticket| ticket.restore_id != restore.id[..]);
     if let Some(ticket) = ticket {
-        let account = returned_accounts::apply_ticket(tx, ticket, effects)?;
-        let TicketDevice { created_at_us, r#type, .. } = ticket.device.clone().unwrap_or_default();
-        let kind = r#type.try_into().map_or(request.kind, |kind: rockpool_proto::meta::v1::DeviceType| kind.into());
-        returned_accounts::ensure_device(tx, account, &request.proof.signing_key, kind, created_at_us)?;
+        add_ticket_holder(tx, ticket, request.proof, request.kind, effects)?;
     } else if let Some(commit) = request.commit {
         add_commit_author(tx, commit, request.kind)?;
     }
@@ -87,8 +84,8 @@ pub(crate) fn resume(
     accounts::must_not_have_expired(tx, login.account)?;
     if is_placeholder {
         let kind = if ticket.is_some() && device.kind != DeviceKind::Unspecified { device.kind } else { request.kind };
-        let sql = "UPDATE meta.devices SET name = $2, kind = $3 WHERE device_id = $1";
-        tx.execute(sql, &[uuid(&id.0), Value::text(request.name), Value::text(kind.as_str())])?;
+        let sql = "UPDATE meta.devices SET kind = $2 WHERE device_id = $1";
+        tx.execute(sql, &[uuid(&id.0), Value::text(kind.as_str())])?;
     }
     effects
         .changed_pools
@@ -110,6 +107,21 @@ pub(crate) fn resume(
         ],
     )?;
     Ok(Outcome::Resumed)
+}
+
+/// Applies a ticket, and creates a placeholder for its device. Returns the account.
+pub(crate) fn add_ticket_holder(
+    tx: &mut Tx<'_>,
+    ticket: &Ticket,
+    proof: &DeviceProof,
+    kind: DeviceKind,
+    effects: &mut Effects,
+) -> Result<AccountId, DbError> {
+    let account = returned_accounts::apply_ticket(tx, ticket, effects)?;
+    let TicketDevice { created_at_us, r#type, .. } = ticket.device.clone().unwrap_or_default();
+    let kind = r#type.try_into().map_or(kind, |kind: rockpool_proto::meta::v1::DeviceType| kind.into());
+    returned_accounts::ensure_device(tx, account, &proof.signing_key, kind, created_at_us)?;
+    Ok(account)
 }
 
 /// Creates placeholders for a commit's device and account. An unknown account needs a commit that has its name.

@@ -139,8 +139,8 @@ impl Services {
 }
 
 fn unknown_recovery_key_error() -> DbError {
-    let text =
-        "This recovery key is not known here. Only the one that was printed last works, and only with its own cluster.";
+    let text = "This recovery key is not known here. Only the one that was printed last works, and only with its own cluster. \
+         If the cluster was restored from a backup, connect the device that printed it first.";
     Refusal::new(RefusalKind::Unauthenticated, text).into()
 }
 

@@ -11,6 +11,7 @@ use rockpool_trust::{Commit, Handback, Head, Ledger, RuleViolation};
 use tonic::{Request, Response, Status};
 
 use super::Services;
+use super::auth::VerifiedDevice;
 use crate::coordinators::EndReason;
 use crate::database::{DbError, Refusal, RefusalKind, Tx, time, uuid};
 use crate::meta::model::Role;
@@ -18,6 +19,7 @@ use crate::meta::presence::EndedPresence;
 use crate::meta::resumed_sessions::{self, Resumption};
 use crate::meta::returned_accounts::{self, Effects};
 use crate::meta::returned_commits::{self, Appended};
+use crate::meta::session_tickets::Ticket;
 use crate::meta::{account_wait, accounts, ledgers, pools, recovery_wait, restore, session_tickets, validate};
 use crate::rate_limits::CallKind;
 
@@ -56,6 +58,12 @@ impl Resync for Services {
         let claim = self.verify_device_claim(request.device)?;
         let is_holder = |holder: &wire::TicketDevice| holder.signing_key == claim.proof.signing_key[..];
         let ticket = self.shared.tickets.open(&request.ticket).filter(|it| it.device.as_ref().is_some_and(is_holder));
+        if request.refresh_token.is_empty() {
+            if let Some(ticket) = &ticket {
+                self.take_ticket(ticket, &claim).await?;
+            }
+            return Ok(Response::new(wire::ResumeSessionReply { outcome: ResumeOutcome::Ended.into(), account: None }));
+        }
         let is_own = |it: &Commit| it.device().device_id() == claim.proof.id && self.shared.sequencer.has_ordered(it);
         let commit = request.commit.and_then(|commit| Commit::from_wire(commit).ok()).filter(is_own);
         let resumption = Resumption {
@@ -157,6 +165,18 @@ impl Resync for Services {
 }
 
 impl Services {
+    /// Applies the ticket of a device that is about to log in, if it is from before a restore.
+    async fn take_ticket(&self, ticket: &Ticket, claim: &VerifiedDevice) -> Result<(), DbError> {
+        let taken = self.transaction_with_effects(|tx, effects| {
+            if restore::latest(tx)?.is_some_and(|restore| ticket.restore_id != restore.id[..]) {
+                let account = resumed_sessions::add_ticket_holder(tx, ticket, &claim.proof, claim.kind, effects)?;
+                self.charge_rate_limit(CallKind::Any, account, claim.proof.id)?;
+            }
+            Ok(())
+        });
+        taken.await
+    }
+
     /// Verifies and applies one page of a device's commits.
     fn take_back(
         &self,

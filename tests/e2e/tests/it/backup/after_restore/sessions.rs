@@ -217,3 +217,38 @@ fn revocation_returns_with_a_device_that_has_only_listed_it() -> Result<()> {
     pools(&ann)?;
     must_fail(&stolen, &["whoami"], "revoked")
 }
+
+#[test]
+fn device_that_was_logged_out_before_the_restore_returns_its_changes_when_it_logs_in() -> Result<()> {
+    for is_by_operator in [false, true] {
+        let mut scene = Scene::new()?;
+        let (ann, stolen, last) = (scene.person("ann")?, scene.device("stolen")?, scene.device("last")?);
+        stolen.link(&ann)?;
+        scene.back_up()?;
+        let dan = scene.person("dan")?;
+        let dan_before = dan.must(&["whoami"])?;
+        ann.must(&["device", "revoke", "stolen"])?;
+        let key = ann.must_with(&["account", "recovery-key"], PASSWORD)?;
+        ann.must_with(&["password"], &format!("{PASSWORD}\n{NEW_PASSWORD}\n"))?;
+        if is_by_operator {
+            scene.renew_sessions(&[&ann])?;
+            scene.sql("UPDATE meta.sessions SET ended_at = now(), end_reason = 'logged out'")?;
+        }
+        for device in [&ann, &dan] {
+            match is_by_operator {
+                true => must_fail(device, &["whoami"], "has ended")?,
+                false => drop(device.must(&["logout"])?),
+            }
+        }
+        scene.restore()?;
+
+        assert!(ann.log_in("ann", PASSWORD).is_err());
+        assert!(ann.must(&["pool", "create", "reef"]).is_err(), "the ticket resumes no session");
+        must_fail(&stolen, &["whoami"], "revoked")?;
+        ann.log_in("ann", NEW_PASSWORD)?;
+        last.must_with(&["recover"], &format!("{}\n{PASSWORD}\n", key["recovery_key"].as_str().context("a key")?))?;
+        dan.log_in("dan", PASSWORD)?;
+        assert_eq!(dan.must(&["whoami"])?, dan_before);
+    }
+    Ok(())
+}
