@@ -116,11 +116,11 @@ impl PoolDaemon {
                         Err(error) => return self.run_job(token, move || Err(error)),
                     }
                 }
-                let mut trash = self.home.trash().batch();
+                let (mut trash, is_early) = (self.home.trash().batch(), matches!(job, FileJob::Audit { .. }));
                 self.run_job(token, move || {
                     let output = file_jobs::run(job, manifest, &record, files, &earlier, &mut trash);
                     if let Some(text) = trash.finish() {
-                        let _ = loop_events.blocking_send(LoopEvent::Trashed(token.root, text));
+                        let _ = loop_events.blocking_send(LoopEvent::Trashed { root: token.root, text, is_early });
                     }
                     output.map_err(disk_error)
                 });

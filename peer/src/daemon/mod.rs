@@ -179,7 +179,11 @@ enum LoopEvent {
     /// One of the download manager's other disk actions has finished or failed.
     JobDone(Token, Result<file_jobs::JobOutput, ApiError>),
     /// A download has moved files to the trash, as the text says.
-    Trashed(Root, String),
+    Trashed {
+        root: Root,
+        text: String,
+        is_early: bool,
+    },
     /// A command's request about the store.
     StoreRequest(crate::local_client::StoreRequest, Caller),
     /// This device's network addresses changed.

@@ -165,7 +165,13 @@ impl PoolDaemon {
                 let result = result.inspect_err(|error| tracing::warn!(%error, "cannot write downloaded data"));
                 self.downloads.input(&self.open, ManagerInput::Written(root, ticket, result));
             }
-            LoopEvent::Trashed(root, text) => self.downloads.add_note(root, text),
+            LoopEvent::Trashed { root, text, is_early } => {
+                // A note comes with the download's end, which may be far off.
+                if is_early {
+                    self.open.warn(text.clone());
+                }
+                self.downloads.add_note(root, text);
+            }
             LoopEvent::JobDone(token, result) => self.on_job_done(token, result),
             LoopEvent::StoreRequest(request, caller) => self.on_store_request(request, caller),
             LoopEvent::NetworkChanged => {

@@ -86,6 +86,12 @@ impl Trash {
         self.take_mirrored(folder, None, u64::MAX)
     }
 
+    /// Like [`Trash::take_copy`], but returns whether any file went.
+    pub(crate) fn take_any(&self, folder: &Path) -> io::Result<bool> {
+        let has_files = !list_files(folder)?.is_empty();
+        self.take_copy(folder).map(|()| has_files)
+    }
+
     /// Takes a mirror's folder. Its earlier ones stay only within the mirror's own limit, which the user has fitted to the disk.
     pub(crate) fn take_mirrored(&self, folder: &Path, offer: Option<EntryId>, limit_bytes: u64) -> io::Result<()> {
         if list_files(folder)?.is_empty() {
@@ -292,7 +298,18 @@ fn make_writable(root: &Path) -> io::Result<()> {
 fn move_tree(from: &Path, to: &Path) -> io::Result<Vec<PathBuf>> {
     make_writable(from)?;
     let source = Dir::open_ambient_dir(from, ambient_authority())?;
-    list_files(from)?.iter().map(|(path, _)| move_file(&source, path.as_os_str(), &to.join(path))).collect()
+    list_files(from)?.iter().map(|(path, _)| move_file(&source, path.as_os_str(), &around_files(to, path))).collect()
+}
+
+/// Joins `path` to `root`, with a numbered name for each folder whose place a file has taken.
+fn around_files(root: &Path, path: &Path) -> PathBuf {
+    let folder = path.parent().into_iter().flatten().fold(root.to_owned(), |above, name| {
+        (0..=RENAME_ATTEMPTS_MAX)
+            .map(|attempt| above.join(numbered_name(name, attempt, FILE_NAME_BYTES_MAX)))
+            .find(|it| it.is_dir() || it.symlink_metadata().is_err())
+            .unwrap_or_else(|| above.join(name))
+    });
+    folder.join(path.file_name().unwrap_or_default())
 }
 
 /// Moves a file to `target` or a numbered name beside it, also on another disk. Returns the new path.

@@ -85,7 +85,12 @@ impl FileStore for FolderFileStore {
 
     fn set_aside_files_of(&self, pool: PoolId) {
         for folder in [self.spools_path(&pool.to_string()), self.mirror_path(&pool.to_string())] {
-            let _ = Trash::of_home(&self.root).take_copy(&folder);
+            if Trash::of_home(&self.root).take_any(&folder).unwrap_or(false) {
+                tracing::error!(
+                    "{} went to the trash, as you are no longer in its pool. See: rockpool trash",
+                    folder.display()
+                );
+            }
         }
     }
 

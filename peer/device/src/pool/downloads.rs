@@ -7,7 +7,7 @@ use std::sync::Arc;
 use n0_future::time::Instant;
 use rockpool_peer_core::downloads::{
     Answer, Destination, DiskAction, DownloadManager, DownloadRecord, FileJob, ManagerInput, ManagerOutput, Offer,
-    Options, Outcome, RecordState, Request, RequestId, Status, Token, Watchers,
+    Options, Outcome, RecordState, Request, RequestError, RequestId, Status, Token, Watchers,
 };
 
 use rockpool_peer_core::{
@@ -652,7 +652,15 @@ impl Downloads {
                 ManagerOutput::Command(None, command) => open.submit(command, Caller::nobody()),
                 ManagerOutput::Peer(input) => open.input(input),
                 ManagerOutput::Answer(request, answer) => {
-                    self.answer(open, request, answer.map_err(download_views::error))
+                    let is_local = matches!(&answer, Err(RequestError::Driver(it)) if it.code == ErrorCode::Invalid);
+                    let answer = answer.map_err(download_views::error);
+                    if let Err(error) = &answer
+                        && (is_local || error.code == ErrorCode::Disk)
+                        && self.callers.get(&request).is_some_and(Caller::is_nobody)
+                    {
+                        open.warn(format!("an automatic download has failed: {}", error.message));
+                    }
+                    self.answer(open, request, answer)
                 }
                 ManagerOutput::Ended(root) => {
                     self.attempts.remove(&root).into_iter().flat_map(|it| it.notes).for_each(|text| open.warn(text))
@@ -669,12 +677,6 @@ impl Downloads {
 
     fn answer(&mut self, open: &mut OpenPool, request: RequestId, answer: Result<Answer, ApiError>) {
         let (then, Some(caller)) = (self.manifest_uses.remove(&request), self.callers.remove(&request)) else { return };
-        if let Err(error) = &answer
-            && error.code == ErrorCode::Disk
-            && caller.is_nobody()
-        {
-            open.warn(format!("an automatic download has failed: {}", error.message));
-        }
         if let Ok(Answer::Downloaded { manifest, .. }) = &answer
             && let Some(attempt) = self.attempts.get_mut(&manifest.root()).filter(|_| !caller.is_nobody())
         {

@@ -8,6 +8,8 @@ use rockpool_peer_core::{FileName, Item};
 use super::{Download, IfMissing, Result};
 use crate::files::modes;
 
+pub(super) const FOLDER_IS_NEEDED: &str = "a file exists where a folder is needed; move it away, or use another --to";
+
 impl Download {
     /// Opens an item's parent folder, one component at a time from the download's root.
     pub(super) fn open_parent_folder(&self, item: &Item, missing: IfMissing) -> Result<Option<Dir>> {
@@ -36,10 +38,7 @@ impl Download {
                 return Err(self.in_the_way(Some(item), "a symbolic link is in its path; it is not followed"));
             }
             Ok(_) => {
-                return Err(self.in_the_way(
-                    Some(item),
-                    "a file exists where a folder is needed; move it away, or use another --to",
-                ));
+                return Err(self.in_the_way(Some(item), FOLDER_IS_NEEDED));
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => match missing {
                 IfMissing::Skip => return Ok(None),

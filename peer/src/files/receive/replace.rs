@@ -15,6 +15,7 @@ use rockpool_os::folder::{exchange, file_number};
 use rockpool_peer_core::names::collision_key;
 use rockpool_peer_core::{FileName, Item, ItemKind};
 
+use super::folders::FOLDER_IS_NEEDED;
 use super::rename::rename_no_replace;
 use super::{Download, IfMissing, Result, indexed_files};
 use crate::files::trash::TrashBatch;
@@ -102,6 +103,17 @@ impl Download {
                     removable.insert(path.with_file_name(name), Some(stamp));
                 }
             }
+        }
+        // A download that will be refused moves nothing.
+        let mut needed = (0..).zip(self.manifest.items()).filter(|(at, item)| !item.is_file() && !self.is_skipped(*at));
+        let is_blocked = |path: PathBuf| {
+            !matches!(removable.get(&path), Some(Some(_)))
+                && self.root.symlink_metadata(path).is_ok_and(|it| !it.is_dir())
+        };
+        if !obstacles.is_empty()
+            && let Some((_, item)) = needed.find(|(_, item)| is_blocked(self.layout.local_path(&item.path)))
+        {
+            return Err(self.in_the_way(Some(item), FOLDER_IS_NEEDED));
         }
         let list = |folder: &Path| self.root.read_dir(folder).into_iter().flatten().flatten();
         for obstacle in obstacles.iter().filter(|path| removable.contains_key(*path)) {

@@ -199,3 +199,15 @@ async fn new_version_replaces_an_accepted_file_that_was_also_fetched_elsewhere()
     assert_eq!(list_files(&bob.folder().join("copy")), ["notes=one"]);
     bob.expect(&["downloads"], 0, &[&old[..12]]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_in_the_way_of_an_accepted_folder_causes_a_warning() {
+    let hub = Hub::start().await;
+    let (ann, bob) = accepting_pair(&hub).await;
+    send_text_file(&ann, "d/b", "1").await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
+    write_files(bob.folder(), &[("in/d/b", "mine")]);
+    fs::remove_file(ann.folder().join("d/b")).unwrap();
+    send_text_file(&ann, "d/b/c", "2").await;
+    wait_until(async || bob.run(&["status"]).await.1.contains("a folder is needed")).await;
+}

@@ -76,6 +76,7 @@ async fn files_and_folders_trade_places_and_an_edit_in_the_way_only_delays_updat
     write_files(&from, &[("a/x", "5"), ("b", "6"), ("d", "7"), ("edited/x", "8")]);
     let id = ann.send_to(&bob, &["p"]).await;
     bob.expect(&["get", &id, "--to", "in", "--replace"], 2, &["p/edited", "move it away"]).await;
+    assert_eq!(list_files(&to), ["a=1", "b=2", "d/e/x=3", "edited=mine"]);
     fs::rename(to.join("edited"), to.join("mine")).unwrap();
     bob.expect(&["get", &id, "--to", "in", "--replace"], 0, &[]).await;
     assert_eq!(list_files(&to), ["a/x=5", "b=6", "d=7", "edited/x=8", "mine=mine"]);
@@ -181,4 +182,6 @@ async fn folder_that_cannot_make_room_for_a_file_stays_whole() {
     let mut files = list_files(&to);
     files.sort();
     assert_eq!(files, ["d (1)=4", "d/e/mine=mine", "d/e/y=2", "d/x=1", "f=5"]);
+    bob.expect(&["trash", "restore", "1"], 0, &[]).await;
+    assert_eq!(list_files(&to.join("f (1)")), ["z=3"]);
 }
