@@ -259,6 +259,9 @@ impl Cluster {
     /// Changes the account's password. With `end_others`, also ends the other devices' sessions. Returns the number of
     /// sessions ended.
     pub async fn change_password(&self, old: &str, new: &str, end_others: bool) -> Result<u32, ApiError> {
+        if new != old {
+            self.home().must_have_room_for_ticket()?;
+        }
         let changed = self.with_password(old, |password| async move {
             // Setting the same password again verifies it, and must not change its form.
             let new_password = if new == old { password.to_string() } else { trim_password(new).to_string() };

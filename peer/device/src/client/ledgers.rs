@@ -139,7 +139,12 @@ impl Cluster {
                 replica.commits.push(commit.clone());
             }
             if !reply.commits.is_empty() {
-                self.home().save_commits(replica.pool, &replica.commits)?;
+                match self.home().save_commits(replica.pool, &replica.commits) {
+                    Err(error) if request.commit.is_some_and(|own| replica.ledger.contains(&own)) => {
+                        super::resync::warn_of_unstored_change(error);
+                    }
+                    saved => saved?,
+                }
             }
             if reply.epoch == replica.ledger.epoch() {
                 return Ok(reply);

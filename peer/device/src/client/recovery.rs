@@ -34,6 +34,7 @@ impl Cluster {
         password: &str,
         replaces_account_key: bool,
     ) -> Result<(RecoveryKey, u32), ApiError> {
+        self.home().must_have_room_for_ticket()?;
         self.with_password(password, |password| async move {
             self.send_recovery(keys, &password, replaces_account_key).await
         })
@@ -70,6 +71,7 @@ impl Cluster {
         new_password: &str,
         device: &DeviceIdentity,
     ) -> Result<LoginSession, ApiError> {
+        self.home().must_have_room_for_ticket()?;
         let (signing, challenge) = (DeviceKeys::from_secret(&recovery.signing_secret()), self.fetch_challenge().await?);
         let request = &RecoverRequest {
             recovery_key: signing.public().as_bytes().to_vec().into(),

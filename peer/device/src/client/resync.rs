@@ -63,6 +63,7 @@ impl Cluster {
         call: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
         let result = call.await?;
+        self.home().try_update_resync_state(|_| {}).unwrap_or_else(warn_of_unstored_change);
         self.renew_ticket().await;
         Ok(result)
     }
@@ -290,4 +291,9 @@ fn retry_if_device_is_unknown(error: ApiError) -> ApiError {
         Some(Remedy::WaitForCluster) => ApiError { code: ErrorCode::Unavailable, ..error },
         _ => error,
     }
+}
+
+/// Tells the user of a change that the cluster has made, but that this device could not store.
+pub(super) fn warn_of_unstored_change(error: ApiError) {
+    tracing::error!("the change is made, but a restore of the cluster may undo it: {error}");
 }

@@ -81,14 +81,22 @@ impl Home {
 
     /// Changes the stored state. A failure is only logged: it makes the device repeat an exchange.
     pub(crate) fn update_resync_state(&self, change: impl FnOnce(&mut ResyncState)) {
-        let stored = self.files.lock("commits.lock").and_then(|_held| {
-            let mut state = self.resync_state();
-            change(&mut state);
-            self.write_versioned(RESYNC_FILE, state)
-        });
-        if let Err(error) = stored {
+        if let Err(error) = self.try_update_resync_state(change) {
             tracing::debug!(%error, "could not store the session ticket");
         }
+    }
+
+    pub(crate) fn try_update_resync_state(&self, change: impl FnOnce(&mut ResyncState)) -> Result<(), ApiError> {
+        let _held = self.files.lock("commits.lock")?;
+        let mut state = self.resync_state();
+        change(&mut state);
+        self.write_versioned(RESYNC_FILE, state)
+    }
+
+    /// Refuses a new secret if its ticket could not be stored, since a restore would then bring the old one back.
+    pub(crate) fn must_have_room_for_ticket(&self) -> Result<(), ApiError> {
+        self.try_update_resync_state(|_| {})
+            .map_err(|error| ApiError::new(error.code, format!("{}. Nothing was changed", error.message)))
     }
 
     /// Returns whether this device has seen its cluster restored from a backup.
