@@ -5,7 +5,7 @@ use rockpool_proto::cluster::v1::{self as wire, subject_change_request::Change};
 use rockpool_types::Value;
 
 use super::common::{self, Listing};
-use crate::database::{Backend, DbError, Refusal, RefusalKind, Row, Tx, time, uuid};
+use crate::database::{Backend, DbError, Row, Tx, time, uuid};
 use crate::meta::model::AccountKind;
 use crate::meta::restrictions::{self, Quota, Subject};
 use crate::meta::{accounts, convert, membership, presence, reports, sessions, stored_messages, validate};
@@ -117,7 +117,8 @@ fn find(tx: &mut Tx<'_>, name: &str) -> Result<AccountId, DbError> {
         row = tx.query_opt("SELECT account_id FROM meta.accounts WHERE login_key = $1", &[Value::text(&login.key)])?;
     }
     let text = "no account has that login name or id; search with `rockpool-node accounts list --search TEXT`";
-    row.ok_or_else(|| Refusal::new(RefusalKind::NotFound, text))?.uuid(0).map(AccountId)
+    let Some(row) = row else { return Err(common::not_found(tx, "account", text)?) };
+    row.uuid(0).map(AccountId)
 }
 
 fn summary(tx: &mut Tx<'_>, id: AccountId) -> Result<wire::AccountSummary, DbError> {

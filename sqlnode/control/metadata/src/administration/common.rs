@@ -167,3 +167,14 @@ pub(super) fn memberships(rows: &[Row]) -> Result<Vec<wire::MembershipSummary>, 
     };
     rows.iter().map(membership).collect()
 }
+
+/// Returns the refusal of an unknown account or pool, which devices may still return to a restored cluster.
+pub(super) fn not_found(tx: &mut Tx<'_>, kind: &str, text: &str) -> Result<DbError, DbError> {
+    let advice = crate::meta::restore::latest(tx)?.map(|_| {
+        format!(
+            ". One that is newer than the restored backup returns with its devices. To keep it out, run in SQL: \
+             INSERT INTO meta.suspend_on_return VALUES ('{kind}', 'NAME')"
+        )
+    });
+    Ok(Refusal::new(RefusalKind::NotFound, format!("{text}{}", advice.unwrap_or_default())).into())
+}

@@ -5,7 +5,7 @@ use rockpool_proto::{DeviceId, PoolId};
 use rockpool_types::Value;
 
 use super::common::{self, Listing};
-use crate::database::{Backend, DbError, Refusal, RefusalKind, Row, Tx, count, uuid};
+use crate::database::{Backend, DbError, Row, Tx, count, uuid};
 use crate::meta::restrictions::{self, Quota, Subject};
 use crate::meta::{convert, ledgers, membership, pools, presence};
 
@@ -102,7 +102,7 @@ fn find(tx: &mut Tx<'_>, name: &str) -> Result<PoolId, DbError> {
     let advice = "find its id with `rockpool-node pools list --search TEXT`";
     match &tx.query("SELECT pool_id FROM meta.pools WHERE name = $1 LIMIT 2", &[Value::text(name.trim())])?[..] {
         [row] => row.uuid(0).map(PoolId),
-        [] => Err(Refusal::new(RefusalKind::NotFound, format!("no pool has that name or id; {advice}")).into()),
+        [] => Err(common::not_found(tx, "pool", &format!("no pool has that name or id; {advice}"))?),
         _ => Err(common::invalid(format!("several pools have that name; {advice}"))),
     }
 }

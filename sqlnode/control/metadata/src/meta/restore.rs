@@ -5,6 +5,7 @@
 //!   meta.restored_accounts      the accounts that may have to wait
 //!   meta.renewed_secrets        the passwords and recovery keys that were set after a restore, which no ticket replaces
 //!   meta.recovering_pools       the pools that accept no new commits yet; `meta.returned_devices` has who has reported
+//!   meta.suspend_on_return      the operator's list of accounts and pools that the backup lacks, by name or id
 //!   meta.deleted_pools          tombstones, so that a device cannot return a pool that was deleted
 //! ```
 
@@ -12,6 +13,7 @@ use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_types::Value;
 
 use super::ledgers;
+use super::restrictions::{self, Subject};
 use crate::database::{Backend, DbError, Tx, time, uuid};
 
 pub(super) const TABLES: &[&str] = &[
@@ -27,6 +29,11 @@ pub(super) const TABLES: &[&str] = &[
         kind integer NOT NULL,
         restore_id uuid NOT NULL,
         PRIMARY KEY (account_id, kind)
+    )",
+    "CREATE TABLE IF NOT EXISTS meta.suspend_on_return (
+        kind text NOT NULL CHECK (kind IN ('account', 'pool')),
+        name text NOT NULL,
+        PRIMARY KEY (kind, name)
     )",
     "CREATE TABLE IF NOT EXISTS meta.deleted_pools (pool_id uuid PRIMARY KEY, deleted_at timestamptz NOT NULL)",
     "CREATE INDEX IF NOT EXISTS deleted_pools_by_age ON meta.deleted_pools (deleted_at)",
@@ -148,4 +155,28 @@ pub(super) fn record_deletion(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbErr
 
 pub(crate) fn was_deleted(tx: &mut Tx<'_>, pool: PoolId) -> Result<bool, DbError> {
     Ok(tx.query_opt("SELECT deleted_at FROM meta.deleted_pools WHERE pool_id = $1", &[uuid(&pool.0)])?.is_some())
+}
+
+/// Suspends a returned account or pool that the operator has listed.
+pub(super) fn suspend_if_listed(
+    tx: &mut Tx<'_>,
+    subject: Subject,
+    has_name: impl Fn(&str) -> bool,
+) -> Result<(), DbError> {
+    let (kind, id) = ([Value::text(subject.kind())], hex::encode(subject.id()));
+    for row in tx.query("SELECT name FROM meta.suspend_on_return WHERE kind = $1", &kind)? {
+        let name = row.text(0)?.trim();
+        if !has_name(name) && !name.replace('-', "").eq_ignore_ascii_case(&id) {
+            continue;
+        }
+        if restrictions::restriction(tx, subject)?.is_none() {
+            restrictions::restrict(tx, subject, false, "it came back after a restore")?;
+        }
+        // An account returns in two steps, and may be resumed between them. A pool's name may fit several.
+        if matches!(subject, Subject::Account(_)) {
+            let sql = "DELETE FROM meta.suspend_on_return WHERE kind = 'account' AND name = $1";
+            tx.execute(sql, &[Value::text(row.text(0)?)])?;
+        }
+    }
+    Ok(())
 }

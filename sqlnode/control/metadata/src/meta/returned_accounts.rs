@@ -10,6 +10,7 @@ use rockpool_types::Value;
 use super::model::{Account, AccountKind, DeviceKind};
 use super::passwords::PasswordHash;
 use super::presence::EndedPresence;
+use super::restrictions::Subject;
 use super::secrets::device_id;
 use super::session_tickets::Ticket;
 use super::validate::{self, LoginName};
@@ -68,6 +69,8 @@ fn put_account(
     display_name: Option<&str>,
     guest_until_us: Option<i64>,
 ) -> Result<(), DbError> {
+    let key_of = |name: &str| validate::login_name(name).map_or_else(|_| name.to_lowercase(), |login| login.key);
+    restore::suspend_if_listed(tx, Subject::Account(id), |listed| key_of(listed) == key_of(login_name))?;
     let login = free_login_name(tx, id, login_name)?;
     tx.execute(
         "INSERT INTO meta.accounts (account_id, login_name, login_key, display_name, kind, expires_at, created_at) \

@@ -8,6 +8,7 @@ use rockpool_trust::{Action, Commit, Ledger, LedgerChange, Person};
 use rockpool_types::Value;
 
 use super::model::{DeviceKind, History, PoolSettings};
+use super::restrictions::Subject;
 use super::returned_accounts::{self, Effects};
 use super::{accounts, invites, ledgers, membership, pools, restore, stored_messages, validate};
 use crate::database::{DbError, Tx, count, time, uuid};
@@ -132,6 +133,7 @@ fn create_pool(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger, first: &Commit) -
          ON CONFLICT (pool_id) DO UPDATE SET name = excluded.name",
         &[uuid(&pool.0), Value::text(name), uuid(&first.account().0), time(to_us(first.at_ms())), change_number],
     )?;
+    restore::suspend_if_listed(tx, Subject::Pool(pool), |name| ledger.has_had_name(name))?;
     restore::begin_wait(tx, pool)
 }
 

@@ -252,3 +252,62 @@ fn device_that_was_logged_out_before_the_restore_returns_its_changes_when_it_log
     }
     Ok(())
 }
+
+#[test]
+fn operator_keeps_out_accounts_and_pools_that_the_backup_lacks() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let [ann] = scene.pool_of(["ann"])?;
+    scene.back_up()?;
+    let [bob, cat, dan] = [scene.person("bob")?, scene.person("cat")?, scene.person("dan")?];
+    [&bob, &cat, &dan].into_iter().try_for_each(|guest| join(&ann, guest, "reef"))?;
+    ann.must(&["pool", "members", "reef"])?;
+    ann.must(&["pool", "create", "spam"])?;
+    let id = cat.must(&["whoami"])?["account_id"].as_str().context("an id")?.to_owned();
+    cat.must(&["logout"])?;
+    scene.restore()?;
+    let rows = format!("('account', ' Bob'), ('account', '{id}'), ('pool', 'spam'), ('pool', 'dan')");
+    scene.sql(&format!("INSERT INTO meta.suspend_on_return VALUES {rows}"))?;
+
+    must_fail(&bob, &["pool", "ls"], "suspended")?;
+    pools(&ann)?;
+    must_fail(&bob, &["pool", "ls"], "suspended")?;
+    assert!(format!("{:?}", cat.log_in("cat", PASSWORD)).contains("suspended"));
+    must_fail(&ann, &["pool", "invite", "spam"], "suspended")?;
+    assert_eq!(pools(&dan)?, ["reef"]);
+    scene.sql("DELETE FROM meta.restrictions")?;
+    assert_eq!(pools(&bob)?, ["reef"]);
+    Ok(())
+}
+
+#[test]
+fn home_that_cannot_be_written_refuses_new_secrets_and_warns_of_departures() -> Result<()> {
+    let scene = Scene::new()?;
+    let ([_ann, bob], spare) = (scene.pool_of(["ann", "bob"])?, scene.device("spare")?);
+    spare.log_in("bob", PASSWORD)?;
+    let lock = bob.home.join("commits.lock");
+    std::fs::remove_file(&lock).and_then(|()| std::fs::create_dir(&lock))?;
+
+    let both = format!("{PASSWORD}\n{NEW_PASSWORD}\n");
+    for (command, input) in [(&["password"][..], &*both), (&["account", "recovery-key"], PASSWORD)] {
+        let outcome = format!("{:?}", bob.must_with(command, input));
+        assert!(outcome.contains("Nothing was changed"), "{outcome}");
+    }
+    spare.log_in("bob", PASSWORD)?;
+    for command in [&["pool", "leave", "reef"][..], &["device", "revoke", "spare"]] {
+        let outcome = bob.run(command)?;
+        assert!(outcome.stderr.contains("the change is made"), "{outcome:?}");
+    }
+    assert!(pools(&bob)?.is_empty());
+    must_fail(&spare, &["whoami"], "revoked")
+}
+
+#[test]
+fn leaving_says_that_the_mirror_went_to_the_trash() -> Result<()> {
+    let scene = Scene::new()?;
+    let [_ann, bob] = scene.pool_of(["ann", "bob"])?;
+    let folder = bob.home.join("mirror").join(bob.must(&["pool", "ls"])?[0]["pool_id"].as_str().context("an id")?);
+    std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join("kept"), "1"))?;
+    let outcome = bob.run(&["pool", "leave", "reef"])?;
+    assert!(outcome.stderr.contains("went to the trash"), "{outcome:?}");
+    Ok(())
+}
