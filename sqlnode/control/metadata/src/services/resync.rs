@@ -90,14 +90,20 @@ impl Resync for Services {
                 }
                 (None, None) => ResumeOutcome::Ended,
                 (None, Some(restore)) => {
-                    resumed_sessions::resume(tx, &self.shared.ledgers, restore, &resumption, effects)?
+                    match resumed_sessions::resume(tx, &self.shared.ledgers, restore, &resumption, effects) {
+                        // What a suspended account returns is kept, or the operator could not resume it.
+                        Err(DbError::Refused(refusal)) if refusal.kind == RefusalKind::Forbidden => {
+                            return Ok(Err(refusal));
+                        }
+                        outcome => outcome?,
+                    }
                 }
             };
             let device = accounts::device(tx, claim.proof.id)?.filter(|_| outcome == ResumeOutcome::Resumed);
             let account = device.map(|device| accounts::account(tx, device.account)).transpose()?;
-            Ok(wire::ResumeSessionReply { outcome: outcome.into(), account: account.map(Into::into) })
+            Ok(Ok(wire::ResumeSessionReply { outcome: outcome.into(), account: account.map(Into::into) }))
         });
-        Ok(Response::new(resumed.await?))
+        Ok(Response::new(resumed.await??))
     }
 
     async fn return_commits(

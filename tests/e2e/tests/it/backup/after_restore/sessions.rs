@@ -269,6 +269,10 @@ fn operator_keeps_out_accounts_and_pools_that_the_backup_lacks() -> Result<()> {
     scene.sql(&format!("INSERT INTO meta.suspend_on_return VALUES {rows}"))?;
 
     must_fail(&bob, &["pool", "ls"], "suspended")?;
+    assert_eq!(
+        scene.sql("SELECT login_name FROM meta.accounts JOIN meta.restrictions ON subject = account_id")?,
+        ["bob"]
+    );
     pools(&ann)?;
     must_fail(&bob, &["pool", "ls"], "suspended")?;
     assert!(format!("{:?}", cat.log_in("cat", PASSWORD)).contains("suspended"));
