@@ -15,6 +15,7 @@
 //!     blocked.json           the people whom this device has blocked or muted
 //!     retention.json         this device's message retention in seconds, by pool
 //!     POOL.commits           the cached copy of a pool's ledger
+//!     POOL.marks             which of a pool's messages are late, for the list of saved messages
 //!     resync.json, POOL.fork the session ticket, and a pool's fork, for a restore of the cluster
 //!     unsigned-pools.json    pools from before ledgers, with their owners' devices
 //!     format                 the home's format version; absent until this release has seen its store

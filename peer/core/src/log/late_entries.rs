@@ -99,6 +99,16 @@ impl MessageLog {
         }
     }
 
+    /// Returns the first late entry of each chain that has any, with the chain's last counter.
+    #[doc(hidden)]
+    pub fn late_ranges(&self) -> impl Iterator<Item = (EntryId, u64)> {
+        self.late.cutoffs.iter().filter_map(|(&device, cutoff)| {
+            let last = self.chains.get(&device)?.last_counter();
+            let ids = (cutoff.counter..=last).rev().map(|counter| EntryId { device, counter });
+            Some((ids.take_while(|id| self.is_late(*id)).last()?, last))
+        })
+    }
+
     /// Returns a number that changes when entries of the log become late, or cease to be.
     #[doc(hidden)]
     pub fn late_revision(&self) -> u64 {

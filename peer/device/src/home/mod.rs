@@ -12,6 +12,7 @@ mod deleted;
 pub mod followed;
 pub(crate) mod ignored;
 mod lan;
+mod marks;
 mod mirrors;
 pub(crate) mod password_form;
 mod privacy;

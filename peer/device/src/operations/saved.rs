@@ -1,5 +1,7 @@
 //! Listing and deleting saved messages. Needs only the cluster and the account key, not an open pool.
 
+use std::collections::BTreeMap;
+
 use rockpool_peer_core::{EntryId, SavedMessage};
 use serde::Serialize;
 
@@ -42,11 +44,13 @@ pub struct SavedList {
 pub async fn list(cluster: &Cluster) -> Result<SavedList, ApiError> {
     let keys = cluster.sync_secrets(SecretUse::Read).await?.newest_first();
     let (copies, quota) = cluster.saved().await?;
-    let (mut saved, mut unreadable) = (Vec::new(), Vec::new());
+    let (mut saved, mut unreadable, mut marks) = (Vec::new(), Vec::new(), BTreeMap::new());
     for (pool, entry, sealed) in copies {
         let (id, pool_id) = (format!("{}:{}", entry.device, entry.counter), pool.to_string());
+        let marks = marks.entry(pool).or_insert_with(|| cluster.home().late_marks(pool));
         match keys.iter().find_map(|keys| SavedMessage::open_with_recipient(keys, pool, entry, &sealed)) {
             Some((SavedMessage { pool_name: pool, author, device_name: device, at_ms, text }, whispered_to)) => {
+                let author = marks.apply(entry, author);
                 saved.push(SavedView { id, pool_id, pool, author, device, at_ms, text, whispered_to });
             }
             None => unreadable.push(id),

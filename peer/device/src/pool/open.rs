@@ -178,6 +178,7 @@ impl OpenPool {
         open.submit(Command::Ignore(ignored), Caller::nobody());
         open.apply_rate_limits();
         open.remember_offer_roots();
+        open.copy_late_marks();
         Ok(open)
     }
 
@@ -255,6 +256,13 @@ impl OpenPool {
         if std::mem::replace(&mut self.late_revision, self.machine.peer.log().late_revision()) != self.late_revision {
             self.has_new_offers = true;
             self.publish(Event::Skipped { count: 0 });
+            self.copy_late_marks();
+        }
+    }
+
+    fn copy_late_marks(&self) {
+        if let Err(error) = self.home.save_late_marks(self.pool, self.peer()) {
+            tracing::warn!(%error, "saved messages may lack marks until the pool is opened again");
         }
     }
 

@@ -171,3 +171,28 @@ fn online_member_fetches_a_spare_devices_revocation_before_its_idle_poll() -> Re
     let half_the_poll = std::time::Duration::from_secs(30) / rockpool_e2e::process::TIMEOUT_FACTOR;
     wait_until("the commit", half_the_poll, || commits(&ann)?.starts_with(&commits(&spare)?).then_some(()))
 }
+
+#[test]
+fn saved_message_is_marked_when_its_devices_revocation_returns() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let ([ann, bob], spare) = (scene.pool_of(["ann", "bob"])?, scene.device("spare")?);
+    spare.link(&bob)?;
+    ann.must(&["pool", "settings", "reef", "--mailbox", "on"])?;
+    let early = visit(&bob, &["say", "early"])?;
+    scene.back_up()?;
+    spare.must(&["device", "revoke", bob.must(&["whoami"])?["device_id"].as_str().context("an id")?])?;
+    scene.restore()?;
+
+    let _at_ann = ann.open("reef")?;
+    let late = visit(&bob, &["say", "late"])?;
+    wait_texts(&ann, &["early", "late"])?;
+    for said in [early, late] {
+        ann.must(&["save", said["id"].as_str().context("an id")?])?;
+    }
+    pools(&spare)?;
+    wait_until("the mark", DEADLINE, || {
+        let list = ann.must(&["saved"]).ok()?;
+        let marked = list["saved"].as_array()?.iter().map(|it| it["author"].to_string().contains("[revoked device]"));
+        marked.eq([false, true]).then_some(())
+    })
+}
