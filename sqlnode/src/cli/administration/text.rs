@@ -72,7 +72,7 @@ pub(super) fn outcome(kind: Kind, action: &str, it: &Value) -> String {
         "suspend" => format!("The {noun} {name} is suspended. Its devices are disconnected within seconds.\n"),
         "end-sessions" => format!("Every device of {name} has to log in again.\n"),
         "delete" => format!("The {noun} {id} is deleted.\n"),
-        _ => format!("The {noun} {name} is not suspended.\n"),
+        _ => format!("The {noun} {name} is active now.\n"),
     }
 }
 

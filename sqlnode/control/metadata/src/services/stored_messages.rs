@@ -31,6 +31,8 @@ impl Kept for Services {
         let (id, hash) = (parse_message_id(&message)?, parse_hash(&message.hash)?);
         check_count_limit("bytes", sealed.len(), KEPT_MESSAGE_BYTES_MAX)?;
         self.run_as_member(id.pool, account, |tx| {
+            // The caller, or the author of the text, may prove to be revoked.
+            account_wait::must_be_over(tx, &self.shared.ledgers, account)?;
             let full = !stored_messages::save_entry(tx, account, id, hash, &sealed)?;
             Ok(wire::SaveReply { full, quota: Some(read_saved_quota(tx, account)?) })
         })

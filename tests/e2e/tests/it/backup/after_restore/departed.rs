@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use rockpool_e2e::{Device, wait_until};
 use serde_json::Value;
 
-use super::scene::{DEADLINE, Scene, pools, wait_problem, wait_recovered};
+use super::scene::{DEADLINE, Scene, must_fail, pools, wait_problem, wait_recovered};
 
 /// Opens the pool for one command, and returns its reply.
 fn visit(device: &Device, command: &[&str]) -> Result<Value> {
@@ -173,7 +173,7 @@ fn online_member_fetches_a_spare_devices_revocation_before_its_idle_poll() -> Re
 }
 
 #[test]
-fn saved_message_is_marked_when_its_devices_revocation_returns() -> Result<()> {
+fn saving_waits_and_a_copy_is_marked_if_a_revocation_returns_later() -> Result<()> {
     let mut scene = Scene::new()?;
     let ([ann, bob], spare) = (scene.pool_of(["ann", "bob"])?, scene.device("spare")?);
     spare.link(&bob)?;
@@ -186,6 +186,8 @@ fn saved_message_is_marked_when_its_devices_revocation_returns() -> Result<()> {
     let _at_ann = ann.open("reef")?;
     let late = visit(&bob, &["say", "late"])?;
     wait_texts(&ann, &["early", "late"])?;
+    must_fail(&ann, &["save", early["id"].as_str().context("an id")?], "restored from a backup")?;
+    scene.sql("DELETE FROM meta.restored_accounts")?;
     for said in [early, late] {
         ann.must(&["save", said["id"].as_str().context("an id")?])?;
     }
