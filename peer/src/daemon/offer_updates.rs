@@ -137,8 +137,9 @@ impl PoolDaemon {
                             .set_offer_paused(root, Some(why.clone()))
                             .is_none_or(|before| !before.ends_with(" changed"))
                     {
+                        let how = self.open.peer().log().whisper_info(id).map_or("", |_| " as a whisper");
                         self.open.warn(format!(
-                            "{why}, and the new content is not shared. To update {offer}, send it again"
+                            "{why}, and the new content is not shared. To update {offer}, send it again{how}"
                         ));
                     }
                     continue;
