@@ -122,10 +122,15 @@ pub(super) async fn run_chat(
     let (mut check_at, mut undelivered) = (Some(Instant::now() + DELIVERY_CHECK_INTERVAL), 0);
     // Requests that the user did not type, whose errors are not shown.
     let mut silent = BTreeSet::new();
+    // The request of a typed message, and the next prompt, which waits until that is stored.
+    let mut storing: Option<(_, oneshot::Sender<()>)> = None;
     let ended = loop {
+        let has_prompt = storing.is_none();
+        let room = async { if has_prompt { texts.reserve().await.map(Some) } else { Ok(None) } };
         tokio::select! {
-            (room, line) = async { (texts.reserve().await, events.next().await) } => {
+            (room, line) = async { (room.await, events.next().await) } => {
                 let (Ok(room), Some(line)) = (room, line?) else { break Ok(()) };
+                let stored = storing.take_if(|(id, _)| *id == line.id && !matches!(line.body, ReplyBody::Event(_)));
                 let text = match line.body {
                     ReplyBody::Ok(Reply::Undelivered(count)) => {
                         silent.remove(&line.id);
@@ -167,8 +172,13 @@ pub(super) async fn run_chat(
                     ReplyBody::Ok(reply) => format_reply(&reply),
                     ReplyBody::Error(error) => Some(format!("! {}", print::sanitize_multiline(&error.message))),
                 };
-                if let Some(text) = text {
-                    room.send(text);
+                match (text, room) {
+                    (Some(text), Some(room)) => room.send(text),
+                    (Some(text), None) => say!("{text}"),
+                    (None, _) => {}
+                }
+                if let Some((_, go_on)) = stored {
+                    let _ = go_on.send(());
                 }
             }
             line = typed_lines.recv() => {
@@ -177,6 +187,7 @@ pub(super) async fn run_chat(
                     silent.insert(requests.send(Request::MarkRead { message }).await?);
                 }
                 unerased_text = echoed_text(&typed).filter(|_| !erases).cloned();
+                let is_message = echoed_text(&typed).is_some();
                 // No prompt is active here, so print directly.
                 match typed {
                     ChatInput::Quit => return Ok(()),
@@ -186,6 +197,10 @@ pub(super) async fn run_chat(
                         Some(request) => _ = requests.send(request).await?,
                         None => say!("{NOTHING_TO_CONFIRM}"),
                     },
+                    ChatInput::Ask(request) if is_message => {
+                        storing = Some((requests.send(request).await?, go_on));
+                        continue;
+                    }
                     ChatInput::Ask(request) => _ = requests.send(defer_download(request, &mut wanted)).await?,
                     ChatInput::Command(line) => match slash::run(context, &pool.pool_id, &line, &mut signals).await {
                         Ok(Outcome::Done) => {}
