@@ -1,6 +1,7 @@
 //! Parsing of chat input and formatting of replies, shared by line mode and the full-screen chat.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use super::{paths, print, slash};
 use crate::api::{Allowed, ApiError, ErrorCode, Reply, Request};
@@ -11,6 +12,27 @@ pub(super) const INITIAL_HISTORY_MESSAGES: usize = 20;
 pub(super) const CHAT_ONLY_COMMANDS: &str = "/help /quit /who /yes";
 /// The response to `/yes` when no download is waiting for confirmation.
 pub(super) const NOTHING_TO_CONFIRM: &str = "  There is nothing to confirm. Use /get OFFER first";
+
+/// The pause after which a burst of input counts as over.
+pub(super) const INPUT_PAUSE: Duration = Duration::from_millis(300);
+
+/// Prints input that the pool has not stored or, if it `was_requested`, has not confirmed.
+pub(super) fn print_unsent(text: &str, was_requested: bool) {
+    if !text.trim().is_empty() {
+        say!("! {}not sent: {}", if was_requested { "perhaps " } else { "" }, print::sanitize_multiline(text));
+    }
+}
+
+/// Returns the text of a request that will be echoed back as a message.
+pub(super) fn message_text(request: &Request) -> Option<&String> {
+    match request {
+        Request::Say { text }
+        | Request::Whisper { text, .. }
+        | Request::Reply { text, .. }
+        | Request::Edit { text, .. } => Some(text),
+        _ => None,
+    }
+}
 
 /// Converts the reason why the pool closed into the chat's result. Only a requested close is a success.
 pub(super) fn close_reason_to_result(reason: &str, text: String) -> Result<(), ApiError> {
@@ -34,6 +56,10 @@ pub(super) enum ChatInput {
 }
 
 impl ChatInput {
+    pub(super) fn message_text(&self) -> Option<&String> {
+        if let ChatInput::Ask(request) = self { message_text(request) } else { None }
+    }
+
     /// Turns a slash command that amounts to one daemon request into `ChatInput::Ask`; leaves other input unchanged.
     pub(super) fn resolve_for_pool(self, pool: &str) -> ChatInput {
         match self {

@@ -58,6 +58,7 @@ mod get;
 mod known_pools;
 mod lan;
 mod line_mode;
+mod line_terminal;
 mod line_wrap;
 mod live;
 mod mailbox;

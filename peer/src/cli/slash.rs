@@ -32,6 +32,14 @@ pub(super) fn is_command(name: &str) -> bool {
     is_chat_only || Cli::command().find_subcommand(name).is_some()
 }
 
+/// Returns whether a command may ask for a secret. Each such command has an option to read it from a file instead.
+pub(super) fn takes_secret(line: &str) -> bool {
+    let cli = Cli::command();
+    let command = line.split_whitespace().fold(&cli, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let mut options = command.get_arguments().filter_map(clap::Arg::get_long);
+    options.any(|long| long.ends_with("-file") && (long.starts_with("pass") || long.starts_with("secret")))
+}
+
 /// Runs a slash command (without its slash) that is not a plain daemon [`as_daemon_request`].
 pub(super) async fn run(context: &Context, pool: &str, line: &str, signals: &mut Signals) -> Result<Outcome, ApiError> {
     let cli = match parse(line, pool) {
@@ -206,6 +214,14 @@ mod tests {
         same("pool invite --uses 2", &["pool", "invite", "aa11", "--uses", "2"]);
         same("pool invites other", &["pool", "invites", "other"]);
         assert!(parse("search 'open", "aa11").unwrap_err().contains("quote"));
+    }
+
+    #[test]
+    fn commands_that_ask_for_a_secret_are_known() {
+        for line in ["password", "login a", "recover", "backup f", "restore f", "account delete", "device revoke a"] {
+            assert!(takes_secret(line), "{line}");
+        }
+        assert!(!takes_secret("device ls") && !takes_secret("search password"));
     }
 
     #[test]

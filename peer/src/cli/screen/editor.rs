@@ -91,7 +91,13 @@ impl Editor {
                 }
             }
             None => {
-                let (start, choices) = complete::candidates_for_line(self.split_at_cursor().0, known);
+                let before = self.split_at_cursor().0;
+                let (start, choices) = complete::candidates_for_line(before, known);
+                // In text that was pasted as keys, dropping the tab would join two numbers.
+                let is_text = !before.starts_with('/') && !before[start..].starts_with('@');
+                if !backwards && is_text && (choices.is_empty() || before.ends_with('\t')) {
+                    return self.insert("\t");
+                }
                 ActiveCompletion { choices, chosen: 0, start }
             }
         };

@@ -40,7 +40,7 @@ impl State {
     }
 
     pub(super) fn is_prompt_active(&self) -> bool {
-        self.between_secrets || !self.questions.is_empty()
+        self.secret_command.is_some() || !self.questions.is_empty()
     }
 
     fn handle_key(&mut self, key: KeyEvent, list: ListFolder) {
@@ -58,7 +58,7 @@ impl State {
             (KeyCode::F(2), _) => self.members_toggled = !self.members_toggled,
             _ if !self.questions.is_empty() => self.on_prompt_key(key),
             (KeyCode::Char('c'), CONTROL) => self.handle_ctrl_c(),
-            _ if self.between_secrets => {}
+            _ if self.secret_command.is_some() => {}
             (KeyCode::Char('d'), CONTROL) if self.editor.is_empty() => self.effects.push(Effect::Quit),
             (KeyCode::F(1), _) => {
                 self.scroll = Scroll::default();
@@ -98,7 +98,6 @@ impl State {
         let Some(question) = self.questions.front_mut() else { return };
         match (key.code, key.modifiers) {
             (KeyCode::Enter, _) => {
-                self.between_secrets = question.secret;
                 self.effects.push(Effect::Answer(self.questions.pop_front().map(|question| question.answer)));
             }
             (KeyCode::Esc, _) | (KeyCode::Char('c' | 'd'), CONTROL) => {
@@ -145,6 +144,7 @@ impl State {
             ChatInput::Command(line) => {
                 let number = self.commands.keys().next_back().map_or(0, |last| last + 1);
                 self.commands.insert(number, line.split_whitespace().next().unwrap_or_default().to_owned());
+                self.secret_command = crate::cli::slash::takes_secret(&line).then_some(number);
                 self.effects.push(Effect::Run(number, line));
             }
         }

@@ -69,14 +69,27 @@ pub(super) async fn run(context: &Context, pool_id: &str, page: Option<&str>) ->
         state: State::new(pool_id, page),
         requests,
         purposes: BTreeMap::new(),
+        unconfirmed: BTreeMap::new(),
+        unsent: Vec::new(),
         commands: JoinSet::new(),
         stops: BTreeMap::new(),
         answer_senders: VecDeque::new(),
     };
-    let end = driver.run_event_loop(events, signals).await;
+    let mut keys = spawn_key_reader();
+    let end = driver.run_event_loop(events, &mut keys, signals).await;
+    let is_cut_off = !matches!(end, Ok(ChatEnd::Left));
+    if is_cut_off {
+        driver.take_remaining_input(&mut keys).await;
+    }
     driver.stops.clear();
     driver.answer_senders.clear();
     let _ = timeout(COMMAND_CLEANUP_TIMEOUT, async { while driver.commands.join_next().await.is_some() {} }).await;
+    let (unconfirmed, unsent) = (std::mem::take(&mut driver.unconfirmed), std::mem::take(&mut driver.unsent));
+    drop(driver);
+    if is_cut_off {
+        unconfirmed.values().for_each(|text| chat_input::print_unsent(text, true));
+        unsent.iter().for_each(|text| chat_input::print_unsent(text, false));
+    }
     end
 }
 
@@ -92,6 +105,10 @@ struct Driver<'a> {
     requests: RequestWriter,
     /// The purpose of each request in flight, by request id.
     purposes: BTreeMap<u64, RequestPurpose>,
+    /// The texts of the messages in flight, by request id.
+    unconfirmed: BTreeMap<u64, String>,
+    /// The texts that were refused since the last one was stored.
+    unsent: Vec<String>,
     commands: JoinSet<(u64, Result<Outcome, ApiError>)>,
     /// A guard per running command. Dropping it cancels the command, like Ctrl-C.
     stops: BTreeMap<u64, DropGuard>,
@@ -100,9 +117,14 @@ struct Driver<'a> {
 }
 
 impl Driver<'_> {
-    async fn run_event_loop(&mut self, mut events: ReplyReader, mut signals: Signals) -> Result<ChatEnd, ApiError> {
+    async fn run_event_loop(
+        &mut self,
+        mut events: ReplyReader,
+        keys: &mut mpsc::Receiver<event::Event>,
+        mut signals: Signals,
+    ) -> Result<ChatEnd, ApiError> {
         let mut job = JobControl::listen().map_err(terminal_error)?;
-        let (mut keys, mut ticks) = (spawn_key_reader(), interval(TICK_INTERVAL));
+        let mut ticks = interval(TICK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut next_frame, mut changed) = (Instant::now(), true);
         loop {
@@ -145,6 +167,19 @@ impl Driver<'_> {
         }
     }
 
+    /// Reads what is left of the input, which the shell would otherwise run.
+    async fn take_remaining_input(&mut self, keys: &mut mpsc::Receiver<event::Event>) {
+        while let Ok(Some(key)) = timeout(chat_input::INPUT_PAUSE, keys.recv()).await {
+            self.state.handle_input(key, list_folder);
+        }
+        for effect in self.state.take_effects() {
+            if let Effect::Ask(_, request) = effect {
+                self.unsent.extend(chat_input::message_text(&request).cloned());
+            }
+        }
+        self.unsent.push(self.state.editor.submit_line());
+    }
+
     fn draw(&mut self) -> Result<(), ApiError> {
         let Driver { terminal, state, .. } = self;
         if terminal.was_restored() {
@@ -159,10 +194,19 @@ impl Driver<'_> {
 
     async fn execute_effect(&mut self, effect: Effect) -> std::io::Result<Option<ChatEnd>> {
         match effect {
-            Effect::Ask(purpose, request) => match self.requests.send(request).await {
-                Ok(id) => _ = self.purposes.insert(id, purpose),
-                Err(error) => self.state.warn(&error.message),
-            },
+            Effect::Ask(purpose, request) => {
+                let text = chat_input::message_text(&request).cloned();
+                match self.requests.send(request).await {
+                    Ok(id) => {
+                        self.purposes.insert(id, purpose);
+                        self.unconfirmed.extend(text.map(|text| (id, text)));
+                    }
+                    Err(error) => {
+                        self.state.warn(&error.message);
+                        self.unsent.extend(text);
+                    }
+                }
+            }
             Effect::Abort(id) => {
                 self.purposes.remove(&id);
                 self.requests.abort(id).await;
@@ -183,6 +227,11 @@ impl Driver<'_> {
     }
 
     fn on_reply(&mut self, ReplyLine { id, body }: ReplyLine) {
+        match body {
+            ReplyBody::Error(_) => self.unsent.extend(self.unconfirmed.remove(&id)),
+            ReplyBody::Ok(_) if self.unconfirmed.remove(&id).is_some() => self.unsent.clear(),
+            _ => {}
+        }
         let purpose = match body {
             ReplyBody::Event(_) => self.purposes.get(&id).copied(),
             _ => self.purposes.remove(&id),
@@ -196,7 +245,12 @@ impl Driver<'_> {
         let (context, pool) = (Context { home: self.context.home.clone(), json: false }, self.state.pool_id.clone());
         let stop = CancellationToken::new();
         self.stops.insert(number, stop.clone().drop_guard());
+        let takes_secret = self.state.secret_command == Some(number);
         self.commands.spawn_blocking(move || {
+            if takes_secret {
+                // Keys that came with the command are dropped meanwhile, even if it fails at once.
+                std::thread::sleep(chat_input::INPUT_PAUSE);
+            }
             let command = Box::pin(async { slash::run(&context, &pool, &line, &mut Signals::new()?).await });
             (number, tokio::runtime::Handle::current().block_on(signals::CTRL_C_CANCEL_TOKEN.scope(stop, command)))
         });

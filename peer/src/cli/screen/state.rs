@@ -71,9 +71,8 @@ pub(super) struct State {
     pub pane: Size,
     pub editor: Editor,
     pub questions: VecDeque<Question>,
-    /// Set after a secret such as a password is entered, since another such prompt may follow. Keys typed meanwhile
-    /// must not become a message.
-    pub between_secrets: bool,
+    /// The running command that may ask for a secret. Keys that miss its prompts must not become a message.
+    pub secret_command: Option<u64>,
     /// Names of the running commands, by number.
     pub commands: BTreeMap<u64, String>,
     /// The last command's output, shown alone while `copying` is set.
@@ -212,14 +211,13 @@ impl State {
     }
 
     pub(super) fn on_prompt(&mut self, text: String, secret: bool) {
-        self.between_secrets = false;
         self.questions.push_back(Question { text, secret, answer: Zeroizing::default() });
     }
 
     /// Handles the end of a command.
     pub(super) fn on_command_end(&mut self, number: u64, outcome: Result<(), ApiError>) {
         self.commands.remove(&number);
-        self.between_secrets = false;
+        self.secret_command.take_if(|it| *it == number);
         self.stale.insert(RequestPurpose::People);
         if let Err(error) = outcome {
             self.warn(&error.message);

@@ -207,8 +207,61 @@ async fn lines_that_arrive_at_once_are_all_stored_before_the_chat_ends() {
     let lines = Vec::from_iter((0..200).map(|number| format!("pay {number}")));
     pty.type_keys(&format!("{}\r/quit\r", lines.join("\r")));
     pty.wait_for_text(&["ended with 0"]).await;
-    let Ok(Reply::History(stored)) = ann.send_request(Request::History { limit: 500, before: None }).await else {
+    assert_eq!(stored_texts(&ann).await, lines);
+}
+
+async fn open_chat(device: &TestDevice, option: &str) -> Pty {
+    let pty = device.run_in_terminal(&format!("{OPEN_POOL_COMMAND} {option}"));
+    pty.wait_for_text(&["\n>"]).await;
+    pty
+}
+
+async fn stored_texts(device: &TestDevice) -> Vec<String> {
+    let Ok(Reply::History(stored)) = device.send_request(Request::History { limit: 500, before: None }).await else {
         panic!("no history")
     };
-    assert_eq!(Vec::from_iter(stored.into_iter().map(|message| message.text)), lines);
+    stored.into_iter().map(|message| message.text).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn typed_ahead_secret_is_never_sent_and_a_tab_stays() {
+    for option in ["", "--plain"] {
+        let hub = Hub::start().await;
+        let ann = TestDevice::open(&hub, "ann").await;
+        let pty = open_chat(&ann, option).await;
+        pty.type_keys("/password --typo\rhunter2\rhunter3\r").wait_for_text(&["Usage"]).await;
+        // Keys count again only once the command has ended.
+        wait_until(async || {
+            pty.type_keys("12\t50\r");
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            stored_texts(&ann).await.iter().any(|text| text.starts_with("12"))
+        })
+        .await;
+        let texts = stored_texts(&ann).await;
+        assert!(!texts.concat().contains("hunter") && texts.contains(&"12\t50".into()), "{option}: {texts:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn typed_ahead_text_is_shown_when_the_pool_closes() {
+    for (option, last) in [("", "last words"), ("--plain", "/close --yes\rlast words\r")] {
+        let hub = Hub::start().await;
+        let mut ann = TestDevice::open(&hub, "ann").await;
+        let pty = open_chat(&ann, option).await;
+        pty.type_keys(last).wait_for_text(&["last words"]).await;
+        ann.close().await;
+        pty.wait_for_text(&["not sent: last words", "ended with"]).await;
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn typed_ahead_line_that_the_terminal_has_cut_is_refused() {
+    let hub = Hub::start().await;
+    let ann = TestDevice::open(&hub, "ann").await;
+    let pty = ann.run_in_terminal(&format!("TERM=dumb {OPEN_POOL_COMMAND}"));
+    pty.wait_for_text(&["is open"]).await;
+    pty.type_keys(&format!("{}\r{}\rshort\r", "x".repeat(4_500), "é".repeat(2_500)));
+    wait_until(async || !stored_texts(&ann).await.is_empty()).await;
+    assert_eq!(stored_texts(&ann).await, ["short"]);
 }
