@@ -37,7 +37,11 @@ pub(super) fn takes_secret(line: &str) -> bool {
     let cli = Cli::command();
     let command = line.split_whitespace().fold(&cli, |command, word| command.find_subcommand(word).unwrap_or(command));
     let mut options = command.get_arguments().filter_map(clap::Arg::get_long);
-    options.any(|long| long.ends_with("-file") && (long.starts_with("pass") || long.starts_with("secret")))
+    let words = Vec::from_iter(line.split([' ', '=']).filter(|word| !word.is_empty()));
+    let names_file = |long| words.windows(2).any(|pair| pair[0].strip_prefix("--") == Some(long) && pair[1] != "-");
+    options.any(|long| {
+        long.ends_with("-file") && (long.starts_with("pass") || long.starts_with("secret")) && !names_file(long)
+    })
 }
 
 /// Runs a slash command (without its slash) that is not a plain daemon [`as_daemon_request`].
@@ -222,6 +226,7 @@ mod tests {
             assert!(takes_secret(line), "{line}");
         }
         assert!(!takes_secret("device ls") && !takes_secret("search password"));
+        assert!(!takes_secret("backup f --passphrase-file p") && takes_secret("backup f --passphrase-file -"));
     }
 
     #[test]

@@ -30,3 +30,5 @@ pub(super) const COMMAND_CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) const COPYABLE_LINK_ENTRIES: usize = 50;
 /// The most links that F3 shows.
 pub(super) const COPYABLE_LINKS_MAX: usize = 5;
+/// How long keys wait for a message to be stored, before the user can leave a pool that hangs.
+pub(super) const STORE_WAIT_MAX: Duration = Duration::from_secs(3);

@@ -31,7 +31,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use self::limits::{COMMAND_CLEANUP_TIMEOUT, FOLDER_NAMES_MAX, KEYS_QUEUED_MAX, REDRAW_INTERVAL_MIN, TICK_INTERVAL};
+use self::limits::{
+    COMMAND_CLEANUP_TIMEOUT, FOLDER_NAMES_MAX, KEYS_QUEUED_MAX, REDRAW_INTERVAL_MIN, STORE_WAIT_MAX, TICK_INTERVAL,
+};
 use self::state::{Effect, RequestPurpose, State};
 use self::terminal::Terminal;
 use self::transcript::NoteStyle;
@@ -86,8 +88,8 @@ pub(super) async fn run(context: &Context, pool_id: &str, page: Option<&str>) ->
     let _ = timeout(COMMAND_CLEANUP_TIMEOUT, async { while driver.commands.join_next().await.is_some() {} }).await;
     let (unconfirmed, unsent) = (std::mem::take(&mut driver.unconfirmed), std::mem::take(&mut driver.unsent));
     drop(driver);
+    unconfirmed.values().for_each(|text| chat_input::print_unsent(text, true));
     if is_cut_off {
-        unconfirmed.values().for_each(|text| chat_input::print_unsent(text, true));
         unsent.iter().for_each(|text| chat_input::print_unsent(text, false));
     }
     end
@@ -127,7 +129,11 @@ impl Driver<'_> {
         let mut ticks = interval(TICK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut next_frame, mut changed) = (Instant::now(), true);
+        let mut last_stored = Instant::now();
         loop {
+            if self.unconfirmed.is_empty() {
+                last_stored = Instant::now();
+            }
             for effect in self.state.take_effects() {
                 if let Some(end) = self.execute_effect(effect).await.map_err(terminal_error)? {
                     return Ok(end);
@@ -144,7 +150,8 @@ impl Driver<'_> {
                     changed |= self.terminal.was_restored();
                     continue;
                 }
-                key = keys.recv() => match key {
+                // The next key waits for a message to be stored, so that a burst cannot outrun the pool.
+                key = keys.recv(), if self.unconfirmed.is_empty() || last_stored.elapsed() > STORE_WAIT_MAX => match key {
                     Some(key) => self.state.handle_input(key, list_folder),
                     None => return Ok(ChatEnd::Left),
                 },

@@ -200,14 +200,14 @@ async fn a_line_typed_during_an_event_burst_is_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lines_that_arrive_at_once_are_all_stored_before_the_chat_ends() {
-    let hub = Hub::start().await;
-    let ann = TestDevice::open(&hub, "ann").await;
-    let pty = ann.run_in_terminal(&format!("{OPEN_POOL_COMMAND} --plain"));
-    pty.wait_until("the prompt", |text| text.contains("is open") && text.contains("\n>")).await;
-    let lines = Vec::from_iter((0..200).map(|number| format!("pay {number}")));
-    pty.type_keys(&format!("{}\r/quit\r", lines.join("\r")));
-    pty.wait_for_text(&["ended with 0"]).await;
-    assert_eq!(stored_texts(&ann).await, lines);
+    for option in ["", "--plain"] {
+        let hub = Hub::start().await;
+        let ann = TestDevice::open(&hub, "ann").await;
+        let pty = open_chat(&ann, option).await;
+        let lines = Vec::from_iter((0..200).map(|number| format!("pay {number} euros")));
+        pty.type_keys(&format!("{}\r/quit\r", lines.join("\r"))).wait_for_text(&["ended with 0"]).await;
+        assert_eq!(stored_texts(&ann).await, lines);
+    }
 }
 
 async fn open_chat(device: &TestDevice, option: &str) -> Pty {
