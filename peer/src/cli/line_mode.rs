@@ -150,7 +150,10 @@ pub(super) async fn run_chat(
                         Ok(Outcome::Done) => {}
                         // That is `/close`, which takes no more messages.
                         Ok(Outcome::Ask(request)) => is_closing = requests.send(request).await.is_ok(),
-                        Ok(Outcome::Quit) => return Ok(()),
+                        Ok(Outcome::Quit) => {
+                            let _ = go_on.send(());
+                            break Ok(());
+                        }
                         Err(error) => say!("! {}", print::sanitize_multiline(&error.message)),
                     },
                 }
@@ -161,7 +164,7 @@ pub(super) async fn run_chat(
                 // If the daemon has ended, the reason is still to be read.
                 silent.extend(requests.send(Request::Undelivered).await);
             }
-            () = signals.next() => return Ok(()),
+            () = signals.next() => break Ok(()),
         }
     };
     if let Some((_, line, go_on)) = storing {

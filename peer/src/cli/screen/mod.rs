@@ -73,13 +73,14 @@ pub(super) async fn run(context: &Context, pool_id: &str, page: Option<&str>) ->
         purposes: BTreeMap::new(),
         unconfirmed: BTreeMap::new(),
         unsent: Vec::new(),
+        has_user_quit: false,
         commands: JoinSet::new(),
         stops: BTreeMap::new(),
         answer_senders: VecDeque::new(),
     };
     let mut keys = spawn_key_reader();
     let end = driver.run_event_loop(events, &mut keys, signals).await;
-    let is_cut_off = !matches!(end, Ok(ChatEnd::Left));
+    let is_cut_off = !driver.has_user_quit;
     if is_cut_off {
         driver.take_remaining_input(&mut keys).await;
     }
@@ -111,6 +112,7 @@ struct Driver<'a> {
     unconfirmed: BTreeMap<u64, String>,
     /// The texts that were refused since the last one was stored.
     unsent: Vec<String>,
+    has_user_quit: bool,
     commands: JoinSet<(u64, Result<Outcome, ApiError>)>,
     /// A guard per running command. Dropping it cancels the command, like Ctrl-C.
     stops: BTreeMap<u64, DropGuard>,
@@ -228,7 +230,10 @@ impl Driver<'_> {
             Effect::Bell => terminal::write_and_flush("\x07")?,
             Effect::Repaint => self.terminal.force_repaint(),
             Effect::Suspend => self.terminal.suspend()?,
-            Effect::Quit => return Ok(Some(ChatEnd::Left)),
+            Effect::Quit => {
+                self.has_user_quit = true;
+                return Ok(Some(ChatEnd::Left));
+            }
         }
         Ok(None)
     }

@@ -265,3 +265,18 @@ async fn typed_ahead_line_that_the_terminal_has_cut_is_refused() {
     wait_until(async || !stored_texts(&ann).await.is_empty()).await;
     assert_eq!(stored_texts(&ann).await, ["short"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn signal_during_a_burst_leaves_its_last_line_stored_or_shown() {
+    for option in ["", "--plain"] {
+        let hub = Hub::start().await;
+        let ann = TestDevice::open(&hub, "ann").await;
+        let pty = open_chat(&ann, option).await;
+        pty.type_keys(&format!("{}last\r", "a\r".repeat(300)));
+        ann.wait_for_message("a").await;
+        pty.signal(Signal::TERM);
+        pty.wait_for_text(&["ended with 0"]).await;
+        let is_stored = stored_texts(&ann).await.contains(&"last".into());
+        assert!(is_stored || pty.screen_text().contains("not sent: last"), "{option}");
+    }
+}
