@@ -57,11 +57,11 @@ fn manual_for_accounts_and_pools_works_as_written() -> Result<()> {
     at_bob.process.wait(DEADLINE)?;
     let refusal = assert_refused(&bob, &["login", "bob"], "suspended this account")?;
     assert!(refusal["error"]["remedy"].is_null(), "nothing suggests starting again as a new device: {refusal}");
-    next("not suspended")?;
+    next("is active now")?;
     let mut at_bob = bob.open("reef")?;
     next("is suspended")?;
     at_bob.wait_for("the reason", DEADLINE, closes_with("suspended this pool (under review)"))?;
-    next("not suspended")?;
+    next("is active now")?;
 
     next("has to log in again")?;
     assert_refused(&bob, &["whoami"], "operator ended this session")?;

@@ -143,7 +143,7 @@ fn device_that_returns_after_the_wait_leaves_the_fork_and_its_removal_holds() ->
 fn wait_for_a_device_that_never_returns_times_out_or_is_ended_by_the_operator() -> Result<()> {
     let manual = include_str!("../../../../../../docs/operating/after-restore.md");
     let blocks: Vec<&str> = manual.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-    let [list, end, _] = blocks[..] else { anyhow::bail!("the manual has {} blocks of SQL", blocks.len()) };
+    let [_, list, end, _] = blocks[..] else { anyhow::bail!("the manual has {} blocks of SQL", blocks.len()) };
     let mut scene = Scene::new()?;
     let [ann, _bob] = scene.pool_of(["ann", "bob"])?;
     scene.back_up()?;
