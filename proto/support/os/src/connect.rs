@@ -52,8 +52,13 @@ impl tower::Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let address = format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443));
-        let timeout = self.0;
+        let (address, timeout) = (address_of(&uri), self.0);
         Box::pin(async move { connect(&address, timeout).await.map(TokioIo::new) })
     }
+}
+
+/// Returns a URI's `host:port`.
+pub(crate) fn address_of(uri: &Uri) -> String {
+    let default_port = if uri.scheme_str() == Some("http") { 80 } else { 443 };
+    format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(default_port))
 }

@@ -5,6 +5,7 @@
 
 mod connect;
 mod exposure;
+mod proxy;
 mod resolver;
 #[cfg(test)]
 mod tests;
@@ -15,6 +16,8 @@ mod windows;
 
 pub use connect::{Connector, connect};
 pub use exposure::Exposure;
+#[doc(hidden)]
+pub use proxy::{ProxyConnector, connect_via_proxy};
 pub use resolver::resolve;
 #[cfg(unix)]
 pub use unix::cgroup::memory_limit_bytes;
