@@ -155,6 +155,8 @@ pub enum Action {
 
 /// The invite id that marks a commit as a change of the mailbox setting. Real ids are random.
 pub(crate) const MAILBOX_SETTING: InviteId = InviteId(*b"setting: mailbox");
+/// The same for the relay setting.
+pub(crate) const RELAY_SETTING: InviteId = InviteId(*b"setting: relay  ");
 
 impl Action {
     /// Returns the action that switches the pool's mailbox on or off. It has an effect only if an owner commits it.
@@ -168,5 +170,17 @@ impl Action {
     /// Returns the value that the action sets, if it was made by [`Action::set_mailbox`].
     pub fn mailbox_setting(&self) -> Option<bool> {
         [false, true].into_iter().find(|on| *self == Action::set_mailbox(*on))
+    }
+
+    /// Returns the action that allows or refuses relay servers, encoded like [`Action::set_mailbox`].
+    #[doc(hidden)]
+    pub fn set_relay(allowed: bool) -> Action {
+        Action::Invite { id: RELAY_SETTING, key: [u8::from(allowed); 32], uses: 0, expires_at_ms: 0 }
+    }
+
+    /// Returns the value that the action sets, if it was made by [`Action::set_relay`].
+    #[doc(hidden)]
+    pub fn relay_setting(&self) -> Option<bool> {
+        [false, true].into_iter().find(|allowed| *self == Action::set_relay(*allowed))
     }
 }

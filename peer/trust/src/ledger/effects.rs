@@ -35,6 +35,11 @@ impl Ledger {
                     self.mailbox_since = on.then(|| self.mailbox_since.unwrap_or(now));
                 }
             }
+            act @ Action::Invite { .. } if let Some(allowed) = act.relay_setting() => {
+                if self.member(me).is_some_and(|person| person.role == Role::Owner) {
+                    self.allows_relay = allowed;
+                }
+            }
             Action::Invite { id, key, uses, expires_at_ms } => {
                 self.invites.insert(
                     *id,

@@ -23,7 +23,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 
 pub use self::votes::{Outcome, Proposal};
 use crate::account::AccountKey;
-use crate::action::{Action, EntryPin, InviteId, MAILBOX_SETTING, Role, Rules};
+use crate::action::{Action, EntryPin, InviteId, MAILBOX_SETTING, RELAY_SETTING, Role, Rules};
 use crate::commit::{Author, Commit, Head};
 use crate::identity::{DevicePublicKey, SigningContext};
 use crate::violation::RuleViolation;
@@ -151,6 +151,7 @@ pub struct Ledger {
     bytes: u64,
     rules: Rules,
     mailbox_since: Option<LedgerTime>,
+    allows_relay: bool,
     people: BTreeMap<AccountId, Person>,
     owners: BTreeMap<DeviceId, AccountId>,
     invites: BTreeMap<InviteId, Invite>,
@@ -185,6 +186,7 @@ impl Ledger {
             bytes: 0,
             rules: Rules::default(),
             mailbox_since: None,
+            allows_relay: true,
             people: BTreeMap::new(),
             owners: BTreeMap::new(),
             invites: BTreeMap::new(),
@@ -348,6 +350,18 @@ impl Ledger {
     /// program makes such an invite, but earlier releases accept it, so the ledger cannot reject it.
     pub fn unblock_mailbox_setting(&self) -> Option<Action> {
         self.invites.contains_key(&MAILBOX_SETTING).then_some(Action::EndInvite(MAILBOX_SETTING))
+    }
+
+    /// Returns whether the pool's links may go through a relay server.
+    #[doc(hidden)]
+    pub fn allows_relay(&self) -> bool {
+        self.allows_relay
+    }
+
+    /// Like [`Ledger::unblock_mailbox_setting`], for [`Action::set_relay`].
+    #[doc(hidden)]
+    pub fn unblock_relay_setting(&self) -> Option<Action> {
+        self.invites.contains_key(&RELAY_SETTING).then_some(Action::EndInvite(RELAY_SETTING))
     }
 
     pub(crate) fn pool(&self) -> PoolId {
