@@ -49,7 +49,7 @@ impl FileStore for FolderFileStore {
             file.set_len(0)?;
             file.write_all(bytes)?;
             file.sync_all()?;
-            fs::rename(&temporary, path)?;
+            rockpool_os::rename(&temporary, path)?;
             rockpool_os::folder::sync_path(&self.root)
         })();
         written.map_err(|error| {

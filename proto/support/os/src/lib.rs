@@ -5,6 +5,9 @@
 
 mod connect;
 mod exposure;
+mod held_files;
+#[doc(hidden)]
+pub mod memory;
 mod proxy;
 mod resolver;
 #[cfg(test)]
@@ -16,6 +19,8 @@ mod windows;
 
 pub use connect::{Connector, connect};
 pub use exposure::Exposure;
+#[doc(hidden)]
+pub use held_files::{rename, retry_while_held};
 #[doc(hidden)]
 pub use proxy::{ProxyConnector, connect_via_proxy};
 pub use resolver::resolve;

@@ -140,7 +140,8 @@ fn volume_and_index(path: &Path) -> io::Result<(u64, u64)> {
 /// Renames a file, and fails with `AlreadyExists` instead of replacing another. Every file system can.
 pub fn rename_without_replacing(folder: &Dir, from: &OsStr, to: &OsStr) -> io::Result<bool> {
     let (from, to) = (entry_path(folder, from)?, entry_path(folder, to)?);
-    winsafe::MoveFileEx(text(&from)?, Some(text(&to)?), co::MOVEFILE::default()).map_err(io_error)?;
+    let (from, to) = (text(&from)?, text(&to)?);
+    crate::retry_while_held(|| winsafe::MoveFileEx(from, Some(to), co::MOVEFILE::default()).map_err(io_error))?;
     Ok(true)
 }
 
