@@ -50,6 +50,8 @@ const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
 const MEMTABLES_MAX: i32 = 3;
 /// The target size of a table file. It is small because each file's filter and index are read and cached whole.
 const SST_FILE_TARGET_BYTES: usize = 32 << 20;
+/// With a smaller block cache, the target shrinks down to this.
+const SST_FILE_BYTES_MIN: usize = 4 << 20;
 /// The size of the first level below the memtable flushes, in table files.
 const BASE_LEVEL_FILES: usize = 8;
 /// The base-2 logarithm of the number of block cache shards. There are few shards, so that one Bloom filter block
@@ -110,7 +112,8 @@ impl RocksState {
         db.set_allow_concurrent_memtable_write(false);
         db.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
         let share_bytes = file_bytes_max(folder);
-        let file_bytes = share_bytes.min(SST_FILE_TARGET_BYTES);
+        let file_bytes =
+            share_bytes.min((options.block_cache_bytes / 4).clamp(SST_FILE_BYTES_MIN, SST_FILE_TARGET_BYTES));
         db.set_target_file_size_base(file_bytes as u64);
         db.set_max_bytes_for_level_base((BASE_LEVEL_FILES * file_bytes) as u64);
         db.set_skip_stats_update_on_db_open(true);
@@ -130,7 +133,7 @@ impl RocksState {
             options: db,
             sweep_bytes: GC_SWEEP_BYTES_PER_CALL.min(GC_SWEEP_FILES_PER_CALL * file_bytes),
             horizon,
-            newest: VersionCache::new(),
+            newest: VersionCache::new(options.block_cache_bytes / 4),
             deleted: DeletedRanges::default(),
             latest: Mutex::default(),
             sweeps: Mutex::default(),
@@ -203,6 +206,8 @@ pub(crate) fn common_options() -> Options {
     // The limits on log file count and size apply to RocksDB's info log, not to a write-ahead log.
     options.set_keep_log_file_num(3);
     options.set_max_log_file_size(4 << 20);
+    // Otherwise an idle database appends its statistics to that log every ten minutes.
+    options.set_stats_dump_period_sec(0);
     options
 }
 

@@ -15,8 +15,6 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The number of cache slots. With `PAIR_BYTES_MAX`, this limits the cached data to 32 MiB.
-const SLOT_COUNT: usize = 1 << 16;
 const PAIR_BYTES_MAX: usize = 512;
 
 #[derive(Default)]
@@ -40,13 +38,16 @@ pub(crate) struct VersionCache {
 }
 
 impl VersionCache {
-    pub(crate) fn new() -> Arc<VersionCache> {
-        let slots = std::iter::repeat_with(Mutex::default).take(SLOT_COUNT).collect();
+    pub(crate) fn new(bytes_max: usize) -> Arc<VersionCache> {
+        let slots =
+            std::iter::repeat_with(Mutex::default).take((bytes_max / PAIR_BYTES_MAX).next_power_of_two()).collect();
         Arc::new(VersionCache { slots, hasher: RandomState::new(), written: 0.into(), all_touched: 0.into() })
     }
 
     fn lock_slot(&self, key: &[u8]) -> MutexGuard<'_, CacheSlot> {
-        self.slots[self.hasher.hash_one(stem(key)) as usize % SLOT_COUNT].lock().unwrap_or_else(PoisonError::into_inner)
+        self.slots[self.hasher.hash_one(stem(key)) as usize & (self.slots.len() - 1)]
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the sequence number of a store write that every view taken from now on includes.
@@ -201,7 +202,7 @@ mod tests {
         fn cached_views_match_store_before_during_and_after_writes(
             writes in prop::collection::vec((prop::collection::vec((0u8..8, 1u8..4, 0u8..4), 1..4), 0u8..8), 1..12),
         ) {
-            let (store, newest, mut views) = (MemoryState::new(), VersionCache::new(), Vec::new());
+            let (store, newest, mut views) = (MemoryState::new(), VersionCache::new(32 << 20), Vec::new());
             let mut check_views = || {
                 views.push(CachedView { newest: newest.clone(), holds: newest.last_write_number(), view: UncachedView(store.view().unwrap()) });
                 for (cached, key) in views.iter().flat_map(|cached| (1..4).map(move |key| (cached, key))) {

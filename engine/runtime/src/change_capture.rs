@@ -3,6 +3,7 @@
 use parking_lot::Mutex;
 use rockpool_engine::kv::{Rebuild, StateStore, StoreError, View, WriteBatch};
 use rockpool_engine::{ChangeIndex, GroupId, Timestamp, WriteIndex};
+use rockpool_os::memory::budgeted;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::watch;
@@ -46,9 +47,9 @@ pub(crate) struct ChangeCapture {
 
 impl Default for ChangeCapture {
     fn default() -> Self {
-        let feed_index = Mutex::new(WriteIndex::new(FEED_INDEX_BYTES_MAX));
+        let feed_index = Mutex::new(WriteIndex::new(budgeted(FEED_INDEX_BYTES_MAX)));
         ChangeCapture {
-            index: Mutex::default(),
+            index: Mutex::new(ChangeIndex::scaled(budgeted)),
             feed_index,
             index_holds: AtomicUsize::new(0),
             applied: watch::Sender::new(()),

@@ -466,8 +466,10 @@ impl Engine {
         let keep_us = u64::try_from(keep_versions.as_micros()).unwrap_or(u64::MAX);
         if status.leads(group)
             && let Some(safe_point) = history.safe_point(now, keep_us)
+            && let safe_point = self.shared.capture.limit_safe_point(safe_point)
+            // Each request is a log entry, which an idle cluster must not write.
+            && self.safe_point().is_ok_and(|current| current < safe_point)
         {
-            let safe_point = self.shared.capture.limit_safe_point(safe_point);
             let collected = self.request(|request| Input::Collect { request, group, safe_point }).await;
             tracing::debug!(?collected, "advanced the safe point");
         }

@@ -11,6 +11,7 @@
 
 use parking_lot::Mutex;
 use rockpool_engine::{Input, Reply, RequestId, RetryReason, TrafficClass};
+use rockpool_os::memory::budgeted;
 use std::collections::HashMap;
 use std::sync::OnceLock;
 use tokio::sync::{Notify, oneshot};
@@ -103,7 +104,7 @@ impl Inbox {
                 if queues.closed {
                     return Err(InboxError::Closed);
                 }
-                if queues.message_bytes[kind] < MESSAGE_BYTES_MAX {
+                if queues.message_bytes[kind] < budgeted(MESSAGE_BYTES_MAX) {
                     for (input, bytes) in inputs {
                         queues.message_bytes[kind] += bytes;
                         match class {
@@ -161,7 +162,7 @@ impl Inbox {
         queues.sleeping = false;
         events.append(&mut queues.urgent);
         events.append(&mut queues.others);
-        let was_full = queues.message_bytes.iter().any(|bytes| *bytes >= MESSAGE_BYTES_MAX);
+        let was_full = queues.message_bytes.iter().any(|bytes| *bytes >= budgeted(MESSAGE_BYTES_MAX));
         queues.message_bytes = [0; 2];
         queues.requests = 0;
         let open = !queues.closed;

@@ -3,6 +3,7 @@
 use crate::transport::TransportOptions;
 use rockpool_engine::scrub::ScrubSettings;
 use rockpool_engine::{Config, NodeId, NodeLimits, StagingLimits, StartMode, Timing};
+use rockpool_os::memory::budgeted;
 use rockpool_rocks::StateOptions;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,16 +34,16 @@ pub struct EngineOptions {
 }
 
 impl EngineOptions {
-    /// Returns the production defaults.
+    /// Returns the production defaults for the memory that this process has.
     pub fn new(data_dir: PathBuf, node: NodeId) -> Self {
         EngineOptions {
             data_dir,
             node,
             bootstrap: false,
             transport: TransportOptions::default(),
-            state: StateOptions::default(),
+            state: budgeted_state(),
             scrub: ScrubSettings::default(),
-            limits: NodeLimits::default(),
+            limits: budgeted_limits(),
             timing: Timing::default(),
             staging: StagingLimits::default(),
             requests_max: 10_000,
@@ -56,5 +57,25 @@ impl EngineOptions {
         config.limits = self.limits;
         config.timing = self.timing;
         config
+    }
+}
+
+fn budgeted_state() -> StateOptions {
+    let StateOptions { block_cache_bytes, write_buffer_bytes } = StateOptions::default();
+    StateOptions { block_cache_bytes: budgeted(block_cache_bytes), write_buffer_bytes: budgeted(write_buffer_bytes) }
+}
+
+/// `log_bytes_max` stays as it is. A follower must have room for all that a larger leader leaves uncommitted, or it
+/// could never take the entry that commits it.
+fn budgeted_limits() -> NodeLimits {
+    let full = NodeLimits::default();
+    NodeLimits {
+        log_keep_bytes: budgeted(full.log_keep_bytes),
+        log_flush_bytes: budgeted(full.log_flush_bytes),
+        uncommitted_bytes_max: budgeted(full.uncommitted_bytes_max as usize) as u64,
+        window_commits_max: budgeted(full.window_commits_max),
+        window_bytes_max: budgeted(full.window_bytes_max),
+        requests_bytes_max: budgeted(full.requests_bytes_max),
+        ..full
     }
 }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rockpool_engine::TrafficClass;
+use rockpool_os::memory::budgeted;
 use std::collections::VecDeque;
 use tokio::sync::Notify;
 
@@ -11,8 +12,8 @@ use tokio::sync::Notify;
 fn bytes_max(class: TrafficClass) -> usize {
     match class {
         TrafficClass::Urgent => 1 << 20,
-        TrafficClass::Log => 64 << 20,
-        TrafficClass::Bulk => 16 << 20,
+        TrafficClass::Log => budgeted(64 << 20),
+        TrafficClass::Bulk => budgeted(16 << 20).max(2 << 20),
     }
 }
 

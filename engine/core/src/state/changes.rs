@@ -39,9 +39,16 @@ pub struct ChangeIndex {
     complete_after: Option<Timestamp>,
     versions: VecDeque<(Timestamp, Arc<[u8]>)>,
     bytes: usize,
+    bytes_max: Option<usize>,
 }
 
 impl ChangeIndex {
+    /// Creates an index whose memory limit is `scale` of the default.
+    #[doc(hidden)]
+    pub fn scaled(scale: fn(usize) -> usize) -> ChangeIndex {
+        ChangeIndex { bytes_max: Some(scale(INDEX_BYTES_MAX)), ..ChangeIndex::default() }
+    }
+
     /// Records the versions in a batch of the apply path. Call it before the batch is written.
     pub fn observe(&mut self, batch: &WriteBatch) {
         let Some(generation) = self.generation else { return };
@@ -58,7 +65,7 @@ impl ChangeIndex {
                 self.versions.push_back((timestamp, full.as_slice().into()));
                 self.bytes += full.len() + KEY_OVERHEAD_BYTES;
             }
-            while self.bytes > INDEX_BYTES_MAX
+            while self.bytes > self.bytes_max.unwrap_or(INDEX_BYTES_MAX)
                 && let Some((dropped, full)) = self.versions.pop_front()
             {
                 self.bytes -= full.len() + KEY_OVERHEAD_BYTES;
@@ -81,7 +88,7 @@ impl ChangeIndex {
         }
         // A Raft snapshot replaces the state with a generation whose writes were not observed.
         if self.generation != Some(keys) {
-            *self = ChangeIndex { generation: Some(keys), ..ChangeIndex::default() };
+            *self = ChangeIndex { generation: Some(keys), bytes_max: self.bytes_max, ..ChangeIndex::default() };
         }
         let is_complete =
             last_unmerged <= Some(after) && self.complete_after.is_some_and(|complete_after| complete_after <= after);

@@ -4,6 +4,7 @@ use super::Engine;
 use crate::change_capture::SafePointHold;
 use crate::error::EngineError;
 use rockpool_engine::{ChangeIndex, Changes, StateBounds, Timestamp};
+use rockpool_os::memory::budgeted;
 
 impl Engine {
     /// Returns the changes with `after < timestamp <= until`, where `until` is the read timestamp of a transaction on
@@ -18,7 +19,7 @@ impl Engine {
 
     /// Frees the index that [`Engine::changes`] started.
     pub fn stop_indexing_changes(&self) {
-        let index: ChangeIndex = std::mem::take(&mut self.shared.capture.index.lock());
+        let index = std::mem::replace(&mut *self.shared.capture.index.lock(), ChangeIndex::scaled(budgeted));
         drop(index);
     }
 

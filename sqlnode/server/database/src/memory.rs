@@ -1,7 +1,5 @@
 //! Parses memory sizes, and detects the memory available to the process.
 
-use std::fs;
-
 /// Size suffixes and their values in bytes.
 const SIZE_UNITS: [(&str, usize); 4] = [("kB", 1 << 10), ("MB", 1 << 20), ("GB", 1 << 30), ("B", 1)];
 /// The lowest allowed memory limit for SQL sessions.
@@ -27,14 +25,7 @@ pub fn default_sql_memory() -> usize {
 
 /// Returns the machine's memory, or this process's cgroup limit if that is lower.
 pub fn process_memory() -> Option<usize> {
-    let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| parse_meminfo_total(&text));
-    let cgroup = rockpool_os::memory_limit_bytes().and_then(|limit| usize::try_from(limit).ok());
-    machine.into_iter().chain(cgroup).min()
-}
-
-fn parse_meminfo_total(meminfo: &str) -> Option<usize> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<usize>().ok()?.checked_mul(1 << 10)
+    rockpool_os::memory::total_bytes().and_then(|bytes| usize::try_from(bytes).ok())
 }
 
 #[cfg(test)]
@@ -48,7 +39,6 @@ mod tests {
         for wrong in ["", "64", "63MB", "1TB", "-1MB", "99999999999999999GB", "lots"] {
             assert!(parse_size(wrong).is_err(), "{wrong}");
         }
-        assert_eq!(parse_meminfo_total("MemFree: 1 kB\nMemTotal:       4030464 kB\n"), Some(4_030_464 << 10));
         assert!(default_sql_memory() >= SQL_MEMORY_BYTES_MIN);
     }
 }

@@ -17,6 +17,8 @@ use crate::compat;
 const CACHED_CATALOGS_MAX: usize = 8;
 /// Maximum number of cached plans.
 const CACHED_PLANS_MAX: usize = 1_024;
+/// The lowest limit on their number, which leaves room for the statements of the services for devices.
+const CACHED_PLANS_MIN: usize = 256;
 /// Maximum total memory of cached plans.
 const PLANS_BYTES_MAX: usize = 64 << 20;
 
@@ -35,6 +37,8 @@ struct CacheState {
     plans: BTreeMap<PlanKey, (Arc<Prepared>, u64)>,
     /// Total estimated memory of the cached plans.
     plans_bytes: usize,
+    /// Replaces [`CACHED_PLANS_MAX`] and [`PLANS_BYTES_MAX`].
+    limits: Option<(usize, usize)>,
     clock: u64,
 }
 
@@ -62,6 +66,14 @@ impl PlanKey {
 impl Caches {
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Creates caches whose limits are `scale` of the defaults.
+    #[doc(hidden)]
+    pub fn scaled(scale: fn(usize) -> usize) -> Self {
+        let caches = Self::default();
+        caches.lock_state().limits = Some((scale(CACHED_PLANS_MAX).max(CACHED_PLANS_MIN), scale(PLANS_BYTES_MAX)));
+        caches
     }
 
     /// Returns caches for another database, whose plans count towards the same limit.
@@ -105,10 +117,11 @@ impl Caches {
 
     pub(super) fn insert_plan(&self, key: PlanKey, plan: Arc<Prepared>) {
         let mut cache = self.lock_state();
-        if plan.bytes() > PLANS_BYTES_MAX / 8 || plan.reservation.is_some() {
+        let (plans_max, bytes_max) = cache.limits.unwrap_or((CACHED_PLANS_MAX, PLANS_BYTES_MAX));
+        if plan.bytes() > bytes_max / 8 || plan.reservation.is_some() {
             return;
         }
-        while cache.plans.len() >= CACHED_PLANS_MAX || cache.plans_bytes + plan.bytes() > PLANS_BYTES_MAX {
+        while cache.plans.len() >= plans_max || cache.plans_bytes + plan.bytes() > bytes_max {
             // Evict the least recently used half of the plans at once, so that eviction is rare.
             let mut uses: Vec<u64> = cache.plans.values().map(|(_, used)| *used).collect();
             uses.sort_unstable();
