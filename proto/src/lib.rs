@@ -76,6 +76,13 @@ pub mod internal {
         }
     }
 
+    pub mod peer {
+        pub mod v1 {
+            pub use crate::peer::v1::*;
+            include!(concat!(env!("OUT_DIR"), "/internal/rockpool.peer.v1.rs"));
+        }
+    }
+
     /// Converts between the released and the live type of one message. Fields that `To` lacks are dropped.
     pub fn convert<To: prost::Message + Default>(from: &impl prost::Message) -> To {
         To::decode(from.encode_to_vec().as_slice()).expect("fields are only added to a message")

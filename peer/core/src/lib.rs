@@ -74,6 +74,8 @@ pub use log::{Board, Fork, Ignore, Message, MessageLog, WhisperInfo};
 pub use network::capabilities::{Capabilities, Features};
 pub use network::negotiation::{ChannelId, ConnectionId, LinkCommand};
 pub use network::signal::{Candidate, Fingerprint, Purpose};
+#[doc(hidden)]
+pub use peer::Detour;
 pub use peer::{Config, Peer, RestoredState, Upload, UploadState};
 pub use rockpool_trust::identity;
 pub use roster::{

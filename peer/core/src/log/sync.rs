@@ -3,7 +3,7 @@
 //! ```text
 //!   link up, and every 20 s:   Have{ann: 4, bob: 2, ...}     both ways
 //!   the side behind requests:  EntriesRequest{ann, 3..4}  ->  Entries{ann 3, ann 4}     one frame per request
-//!   a new entry:               its author pushes it over every link
+//!   a new entry:               its author pushes it over every link; neighbours forward it around missing links
 //!   after catching up:         Have for those chains, shortly after, to the other links, which may lack them too
 //! ```
 //!
@@ -162,10 +162,10 @@ impl LogSync {
             && !self.has_unrecovered_own_entries(log.local_device_id(), log)
     }
 
-    /// Tells the neighbours shortly of entries that did not come over a link.
-    pub(crate) fn announce_entries(&mut self, now: Time, entries: &[Arc<StoredEntry>]) {
-        for entry in entries {
-            self.announce.insert(entry.id.device);
+    /// Tells the neighbours shortly of these authors' entries, if they may lack some.
+    pub(crate) fn announce_chains(&mut self, now: Time, authors: impl IntoIterator<Item = DeviceId>) {
+        for author in authors {
+            self.announce.insert(author);
             self.announce_at.get_or_insert(now.after(ANNOUNCE_BATCH_DELAY));
         }
     }

@@ -35,6 +35,8 @@ impl Features {
     pub(crate) const EXTRA_CONNECTIONS: Features = Features(1 << 12);
     /// The device sends and carries delivery receipts, and reads `Typing` frames.
     pub(crate) const RECEIPTS: Features = Features(1 << 9);
+    /// The device reads `Reach` frames, and forwards entries around missing links.
+    pub(crate) const DETOURS: Features = Features(1 << 13);
     /// The features that this build supports.
     pub(crate) const SUPPORTED: Features = Features(
         Features::ROUTED_PACKETS.0
@@ -43,6 +45,7 @@ impl Features {
             | Features::EXTRA_CONNECTIONS.0
             | Features::SHARED_RANGES.0
             | Features::RECEIPTS.0
+            | Features::DETOURS.0
             | Features::FILE_DETAILS.0,
     );
 

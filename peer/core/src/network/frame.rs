@@ -1,9 +1,11 @@
 //! Control frames: the messages on a link's control channel. Decoding checks every bound.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use prost::Message as _;
-use rockpool_proto::peer::v1 as wire;
-use rockpool_proto::peer::v1::peer_frame::Kind;
+use rockpool_proto::internal::peer::v1 as wire;
+use rockpool_proto::internal::peer::v1::peer_frame::Kind;
 use rockpool_proto::{DeviceId, PoolId, limits};
 
 use crate::common::content::{GroupRange, Root};
@@ -22,6 +24,8 @@ pub(crate) const MANIFEST_PAGE_BYTES_MAX: usize = 48 * 1024;
 pub(crate) const PIECES_PER_REQUEST_MAX: usize = 1_024;
 /// The most manifest roots in one Seeding frame.
 pub(crate) const ROOTS_PER_FRAME_MAX: usize = 1_500;
+/// The most devices in each list of a Reach frame.
+pub(crate) const REACH_DEVICES_MAX: usize = 64;
 
 /// A message on the control channel.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,6 +37,7 @@ pub(crate) enum Frame {
     Heard(Vec<(DeviceId, u64)>),
     Receipts(Vec<wire::DeliveryReceipt>),
     Typing(bool),
+    Reach(Reach),
     EntriesRequest { device: DeviceId, first_counter: u64, last_counter: u64 },
     Entries { entries: Vec<wire::Entry>, answers: Option<DeviceId> },
     Seeding { roots: Vec<Root>, stopped: Vec<Root> },
@@ -56,6 +61,16 @@ pub(crate) enum Frame {
     Goodbye,
     Package(RoutedPacket),
     Ledger(wire::LedgerNews),
+}
+
+/// What a device tells a neighbour about missing links.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Reach {
+    /// The devices to which the sender wants a link and has none.
+    pub(crate) missing: BTreeSet<DeviceId>,
+    /// Those of the receiver's missing devices that the sender is linked to.
+    pub(crate) linked: BTreeSet<DeviceId>,
+    pub(crate) carries_tunnels: bool,
 }
 
 /// Why a seeder doesn't serve a request.
@@ -118,6 +133,11 @@ impl Frame {
             }
             Kind::DeliveryReceipts(list) => Frame::Receipts(list.receipts),
             Kind::Typing(typing) => Frame::Typing(typing.active),
+            Kind::Reach(reach) => Frame::Reach(Reach {
+                missing: parse_reach_list(&reach.missing_device_ids)?,
+                linked: parse_reach_list(&reach.linked_device_ids)?,
+                carries_tunnels: reach.carries_tunnels,
+            }),
             Kind::EntriesRequest(request) => Frame::EntriesRequest {
                 device: parse_device_id(&request.device_id)?,
                 first_counter: request.first_counter,
@@ -212,6 +232,20 @@ impl Frame {
         )
     }
 
+    /// Returns whether the frame is part of a download from one seeder, and so may travel in a tunnel.
+    pub(crate) fn fits_tunnel(&self) -> bool {
+        matches!(
+            self,
+            Frame::ManifestRequest { .. }
+                | Frame::ManifestPage { .. }
+                | Frame::FileTimes { .. }
+                | Frame::RangesRequest { .. }
+                | Frame::RangesRefused { .. }
+                | Frame::RangesCancel { .. }
+                | Frame::DownloadDone(_)
+        )
+    }
+
     /// Encodes the frame as a message from `sender`.
     pub(crate) fn encode(self, sender: DeviceId) -> Bytes {
         let id = |device: DeviceId| Bytes::copy_from_slice(device.as_bytes());
@@ -243,6 +277,11 @@ impl Frame {
             }
             Frame::Receipts(receipts) => Kind::DeliveryReceipts(wire::DeliveryReceipts { receipts }),
             Frame::Typing(active) => Kind::Typing(wire::Typing { active }),
+            Frame::Reach(Reach { missing, linked, carries_tunnels }) => Kind::Reach(wire::Reach {
+                missing_device_ids: missing.into_iter().map(id).collect(),
+                linked_device_ids: linked.into_iter().map(id).collect(),
+                carries_tunnels,
+            }),
             Frame::EntriesRequest { device, first_counter, last_counter } => {
                 Kind::EntriesRequest(wire::EntriesRequest { device_id: id(device), first_counter, last_counter })
             }
@@ -333,6 +372,10 @@ impl Frame {
 
 fn parse_device_id(bytes: &Bytes) -> Result<DeviceId, FrameError> {
     DeviceId::try_from(bytes.as_ref()).map_err(|_| FrameError::Malformed("device id"))
+}
+
+fn parse_reach_list(ids: &[Bytes]) -> Result<BTreeSet<DeviceId>, FrameError> {
+    ids.iter().take(REACH_DEVICES_MAX).map(parse_device_id).collect()
 }
 
 fn parse_root(bytes: &Bytes) -> Result<Root, FrameError> {

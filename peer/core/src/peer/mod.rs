@@ -3,7 +3,7 @@
 //! | part | decides |
 //! |---|---|
 //! | `membership` | who belongs to the pool, by the ledger and by removal entries |
-//! | `connections` | which devices to connect to, and how signals reach them |
+//! | `connections` | which devices to connect to, how signals reach them, and the ways around missing links |
 //! | `links` | the handshake and the backpressure of each data channel |
 //! | `replication` | which entries to accept, request and pass on |
 //! | `write_queue` | when this device's entries are appended, and when they are durable |
@@ -60,6 +60,7 @@ use rockpool_proto::{DeviceId, PresenceEpoch};
 use self::broadcasting::Broadcasting;
 pub use self::config::{Config, RestoredState};
 use self::connections::Connections;
+pub use self::connections::Detour;
 use self::delivery::DeliveryMarks;
 use self::links::Links;
 use self::mailbox::Mailbox;
@@ -135,7 +136,7 @@ impl Peer {
         let mut peer = Peer {
             now,
             connections: Connections::new(&local),
-            links: Links::new(local.id),
+            links: Links::new(&local),
             replication: Replication::open(now.time, &local, &*view),
             write_queue,
             delivery: DeliveryMarks::open(&local, &log),

@@ -79,6 +79,16 @@ impl Peer {
         self.connections.connecting(&self.links)
     }
 
+    /// Returns the devices to which no link could be made, each with the way that messages take instead.
+    #[doc(hidden)]
+    pub fn unreachable(&self) -> Vec<(DeviceId, Option<super::Detour>)> {
+        let with_detour = |device| (device, self.connections.detour_to(device));
+        match self.connections.is_isolated(self.now.time, &self.links) {
+            true => self.present().iter().copied().map(with_detour).collect(),
+            false => self.connections.detours.unreachable(self.now.time).map(with_detour).collect(),
+        }
+    }
+
     /// Returns the protocol version and features negotiated on the link to `device`.
     pub fn agreement(&self, device: DeviceId) -> Option<Capabilities> {
         self.links.capabilities(device)

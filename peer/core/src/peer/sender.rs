@@ -8,6 +8,7 @@ use super::misbehaviour::MisbehaviourReports;
 use crate::api::outbox::Outbox;
 use crate::common::time::Now;
 use crate::network::frame::Frame;
+use crate::network::signal::Purpose;
 
 /// The state that sending a frame involves. It is the core of the context of every part that uses links.
 pub(super) struct Sender<'a> {
@@ -19,7 +20,8 @@ pub(super) struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Sends a frame to a device whose control channel is ready, and starts to track it if it is a request.
+    /// Sends a frame to a device whose control channel is ready, and starts to track it if it is a request. Without a
+    /// link, a download's frames take the tunnel to the device, if there is one.
     pub(super) fn send(&mut self, device: DeviceId, frame: Frame) {
         // Restrict what is sent in two cases: after a ledger fork, links carry only the proof of the fork; and a link
         // to a removed device is about to close.
@@ -28,6 +30,8 @@ impl Sender<'_> {
         if self.links.is_linked(device) && (is_exempt || !is_restricted) {
             self.reports.track_sent(self.now.time, device, &frame);
             self.links.send_control(self.outbox, device, frame);
+        } else if !is_restricted && frame.fits_tunnel() {
+            self.links.tunnels.send(device, Purpose::Control, frame.encode(self.membership.me()));
         }
     }
 

@@ -68,7 +68,7 @@ impl Fixture {
         membership.attach(now.time);
         let mut log = MessageLog::open(local.pool, local.id, Arc::new(EmptyView), membership.directory(), now.wall_ms);
         log.set_time(now.wall_ms);
-        let (links, reports) = (Links::new(local.id), MisbehaviourReports::new(local.seed.derive_rng("reports")));
+        let (links, reports) = (Links::new(&local), MisbehaviourReports::new(local.seed.derive_rng("reports")));
         let mut fixture = Fixture { now, local, membership, log, links, reports, outbox: Outbox::default() };
         fixture.set_roster(&[ME, BOB, CID]);
         fixture

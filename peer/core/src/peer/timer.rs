@@ -13,6 +13,12 @@ pub(super) enum Timer {
     Lan,
     /// A routed packet is retransmitted.
     Routing,
+    /// A missing link is announced, or counts as failed.
+    Detours,
+    /// The limit allows the next mailbox note.
+    Notes,
+    /// A silent tunnel is closed.
+    Tunnels,
     /// Delivery receipts are issued or routed.
     Receipts,
     /// A typing indicator expires.
@@ -52,12 +58,15 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 23] = [
+    pub(super) const ALL: [Timer; 26] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
         Timer::Lan,
         Timer::Routing,
+        Timer::Detours,
+        Timer::Notes,
+        Timer::Tunnels,
         Timer::Receipts,
         Timer::Typing,
         Timer::Sync,

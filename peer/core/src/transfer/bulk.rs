@@ -17,6 +17,7 @@
 //! | 5 SMALL | files | request | - | - | for each: index (u32), length (u32), bytes |
 //! | 6 ZEROS | groups | request | index | first group | none; equivalent to DATA with all zeros |
 //! | 7 MARK | - | - | - | - | a byte count (u64); links with extra connections consume it before decoding |
+//! | 8 TUNNEL | - | - | - | - | a `TunnelFrame`; also consumed before decoding |
 //!
 //! Version and features are negotiated on the control channel, before the bulk connection exists. Kinds from later
 //! versions have the same header and are skipped. The reserved zero byte is ignored.

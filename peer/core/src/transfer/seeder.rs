@@ -161,6 +161,14 @@ impl Seeder {
         }
     }
 
+    /// Counts bytes that were not read here as unsent, if they fit. They may exceed what stops reads, or reads would starve them.
+    pub(crate) fn reserve(&mut self, device: DeviceId, bytes: u64) -> bool {
+        let queue = self.queues.entry(device).or_default();
+        let fits = queue.unsent_bytes < 2 * UNSENT_BYTES_MAX;
+        queue.unsent_bytes += if fits { bytes } else { 0 };
+        fits
+    }
+
     /// Records that a device's channel has accepted `bytes`.
     pub(crate) fn handle_sent(&mut self, device: DeviceId, bytes: u64) {
         if let Some(queue) = self.queues.get_mut(&device) {

@@ -2,9 +2,12 @@
 //!
 //! ```text
 //!   roster -> `topology`: wanted links -> negotiation <-> `signalling` <-> the cluster, a link, `routing` or `lan`
+//!                        missing links -> `detours` through members, or `notes` about the mailbox
 //! ```
 
+mod detours;
 mod lan;
+mod notes;
 mod routing;
 mod signalling;
 mod topology;
@@ -15,7 +18,11 @@ use rockpool_proto::limits::FULL_MESH_DEVICES_MAX;
 use rockpool_proto::{DeviceId, PresenceEpoch};
 use rockpool_trust::DevicePublicKey;
 
+pub use self::detours::Detour;
+pub(super) use self::detours::Detours;
 use self::lan::{Lan, LanEvent};
+use self::notes::Notes;
+pub(super) use self::notes::UnverifiedNote;
 use self::routing::{Routing, RoutingContext};
 use self::signalling::Signalling;
 use self::topology::{Topology, TopologyContext};
@@ -64,18 +71,44 @@ pub(super) struct Connections {
     pub(super) topology: Topology,
     pub(super) signalling: Signalling,
     pub(super) lan: Lan,
+    pub(super) detours: Detours,
+    pub(super) notes: Notes,
     routing: Routing,
 }
 
 impl Connections {
     pub(super) fn new(local: &LocalDevice) -> Connections {
-        let (topology, signalling, routing) = Default::default();
-        Connections { negotiation: Negotiation::new(local.id), topology, signalling, lan: Lan::new(local), routing }
+        let (topology, signalling, detours, notes, routing) = Default::default();
+        let (negotiation, lan) = (Negotiation::new(local.id), Lan::new(local));
+        Connections { negotiation, topology, signalling, lan, detours, notes, routing }
     }
 
     /// Returns the devices to which a link is wanted but not yet up.
     pub(super) fn connecting(&self, links: &Links) -> impl Iterator<Item = DeviceId> {
         self.negotiation.wanted().filter(move |device| !links.is_linked(*device))
+    }
+
+    // ---- Missing links -----------------------------------------------------------------------------------------------
+
+    /// Returns the known way to a device that has no link.
+    pub(super) fn detour_to(&self, device: DeviceId) -> Option<Detour> {
+        let member = self.detours.member_towards(device).map(Detour::Member);
+        member.or_else(|| self.notes.reaches(device).then_some(Detour::Mailbox))
+    }
+
+    /// Returns whether this device has failed to link to any neighbour in a tree, which cuts it off from all devices.
+    pub(super) fn is_isolated(&self, now: Time, links: &Links) -> bool {
+        self.topology.overlay().is_multi_hop()
+            && links.linked().next().is_none()
+            && self.detours.unreachable(now).next().is_some()
+    }
+
+    /// Follows the missing links. Returns whether other devices than before are reached through the mailbox.
+    pub(super) fn update_detours(&mut self, ctx: &mut ConnectionContext<'_>, carries_tunnels: bool) -> bool {
+        let missing = self.connecting(ctx.sender.links).collect();
+        self.detours.update(&mut ctx.sender, &self.topology, missing, carries_tunnels);
+        let is_isolated = self.is_isolated(ctx.sender.now.time, ctx.sender.links);
+        self.notes.update(ctx.sender.membership, self.detours.cut_off(), is_isolated)
     }
 
     // ---- Opening and closing -----------------------------------------------------------------------------------------

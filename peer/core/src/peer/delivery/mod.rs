@@ -1,7 +1,7 @@
 //! Delivery and read marks, from signed receipts (docs/decisions/0042-delivery-marks.md).
 //!
 //! ```text
-//!   reader:  log -> `issuer` -> durable -> `outgoing` --- a link, or a routed packet ---> `tracker`  :author
+//!   reader:  log -> `issuer` -> durable -> `outgoing` --- a link, a packet or a note ---> `tracker`  :author
 //!                                                   '---> a neighbour's `carried` ------'
 //! ```
 
@@ -36,7 +36,6 @@ use crate::common::record::Record;
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, Kind, StoredEntry};
 use crate::log::{Ignore, MessageLog};
-use crate::network::frame::Frame;
 
 /// The limit on receipts accepted from one device. The burst covers all that a new neighbour may have.
 const RECEIPT_RATE: Rate = Rate::per_second(2 * RECEIPTS_CARRIED_MAX as u64, 100);
@@ -200,9 +199,7 @@ impl DeliveryMarks {
         for (author, receipt) in self.issuer.poll_durable(ctx.connection.sender.now.time, ctx.log) {
             self.outgoing.put(author, receipt);
         }
-        if let Some((author, sealed)) = self.outgoing.send(&mut ctx.connection, ctx.log) {
-            ctx.connections.send_routed(&mut ctx.connection, author, Frame::Receipts(vec![sealed]));
-        }
+        self.outgoing.send(ctx.connections, &mut ctx.connection, ctx.log);
         // The commit that switches the mailbox off also empties it.
         if ctx.connection.sender.membership.authority().ledger().is_some_and(|it| it.mailbox_since().is_none()) {
             self.tracker.handle_mailbox_off();

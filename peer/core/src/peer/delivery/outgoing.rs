@@ -15,7 +15,8 @@ use crate::common::rng::Rng;
 use crate::common::time::Time;
 use crate::entry::EntryId;
 use crate::log::MessageLog;
-use crate::peer::connections::ConnectionContext;
+use crate::network::frame::Frame;
+use crate::peer::connections::{ConnectionContext, Connections, Detour};
 
 /// The most receipts for absent authors that a neighbour is given at once.
 const HANDED_OVER_MAX: usize = 64;
@@ -28,8 +29,8 @@ const ROUTED_SENDS_MAX: u32 = 6;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Route {
     Link,
-    /// A routed packet, to the author's presence with this epoch.
-    Overlay(u64),
+    /// To the author's presence with this epoch: by a detour if there is one, and by routed packets.
+    Overlay(u64, Option<Detour>),
     /// The author is absent, so the neighbours carry the receipt.
     Neighbours,
 }
@@ -81,35 +82,40 @@ impl Outgoing {
         self.hand_over(ctx, log, absent.map(|(author, _)| *author).collect(), &[device]);
     }
 
-    /// Sends what is due over links. Returns a receipt to route through the overlay, with its author.
-    pub(super) fn send(
-        &mut self,
-        ctx: &mut ConnectionContext<'_>,
-        log: &MessageLog,
-    ) -> Option<(DeviceId, wire::DeliveryReceipt)> {
+    /// Sends the receipts that are due.
+    pub(super) fn send(&mut self, connections: &mut Connections, ctx: &mut ConnectionContext<'_>, log: &MessageLog) {
         let now = ctx.sender.now.time;
         let is_reviewed = std::mem::take(&mut self.needs_review);
         if is_reviewed {
-            self.review_routes(ctx, log);
+            self.review_routes(connections, ctx, log);
         }
         let is_due = self.route_at.take_if(|at| *at <= now).is_some();
         let author = if is_due { self.take_routed(now) } else { None };
         if is_due || is_reviewed {
             self.schedule_routing(now, ctx.sender.membership.roster().nodes().count());
         }
-        author.and_then(|author| Some((author, self.sealed(ctx, author)?)))
+        if let Some(author) = author
+            && let Some(sealed) = self.sealed(ctx, author)
+        {
+            // Notes can be lost too.
+            if connections.detour_to(author) == Some(Detour::Mailbox) {
+                connections.notes.send_receipt(author, sealed.clone());
+            }
+            connections.send_routed(ctx, author, Frame::Receipts(vec![sealed]));
+        }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.route_at
     }
 
-    fn review_routes(&mut self, ctx: &mut ConnectionContext<'_>, log: &MessageLog) {
-        let (membership, mut linked, mut absent) = (ctx.sender.membership, Vec::new(), Vec::new());
+    fn review_routes(&mut self, connections: &mut Connections, ctx: &mut ConnectionContext<'_>, log: &MessageLog) {
+        let (membership, mut at_once, mut absent) = (ctx.sender.membership, Vec::new(), Vec::new());
+        let now = ctx.sender.now.time;
         for (&author, issued) in &mut self.issued {
             let route = match membership.roster().node(author) {
                 _ if ctx.sender.links.is_linked(author) => Route::Link,
-                Some(node) => Route::Overlay(node.presence_epoch),
+                Some(node) => Route::Overlay(node.presence_epoch, connections.detour_to(author)),
                 None => Route::Neighbours,
             };
             if issued.route.replace(route) == Some(route) {
@@ -117,14 +123,22 @@ impl Outgoing {
             }
             self.routed.remove(&author);
             match route {
-                Route::Link => linked.push(author),
-                Route::Overlay(_) => drop(self.routed.insert(author, (0, ctx.sender.now.time))),
+                Route::Link => at_once.push((author, None)),
+                Route::Overlay(_, None) => drop(self.routed.insert(author, (0, now))),
+                Route::Overlay(_, detour) => {
+                    at_once.push((author, detour));
+                    self.routed.insert(author, (1, now.after(REPEAT_DELAY_MIN)));
+                }
                 Route::Neighbours => absent.push(author),
             }
         }
-        for author in linked {
-            let sealed = self.sealed(ctx, author);
-            send_receipts(&mut ctx.sender, author, sealed.as_slice());
+        for (author, detour) in at_once {
+            let Some(sealed) = self.sealed(ctx, author) else { continue };
+            match detour {
+                None => send_receipts(&mut ctx.sender, author, &[sealed]),
+                Some(Detour::Member(member)) => send_receipts(&mut ctx.sender, member, &[sealed]),
+                Some(Detour::Mailbox) => connections.notes.send_receipt(author, sealed),
+            }
         }
         let neighbours = Vec::from_iter(ctx.sender.links.receipt_neighbours());
         if !neighbours.is_empty() {

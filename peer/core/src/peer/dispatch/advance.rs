@@ -57,12 +57,14 @@ impl Peer {
             self.with_connections(Connections::update_routing);
             self.update_wanted_links();
             let mut has_progressed = self.execute_negotiation();
+            self.update_detours();
             self.update_extra_connections();
             has_progressed |= self.append_queued_entries();
             // Commits and keys go out before the entries that depend on them.
             self.send_ledger_updates();
             has_progressed |= self.with_replication(Replication::flush);
             has_progressed |= self.with_transfers(Transfers::flush);
+            has_progressed |= self.update_tunnels();
             if !has_progressed {
                 break;
             }
@@ -100,6 +102,7 @@ impl Peer {
         // the ledger for a new key.
         self.with_mailbox(Mailbox::advance);
         self.with_ledger(LedgerState::send_due_call);
+        self.with_connections(|connections, ctx| connections.notes.flush(ctx));
         // Report presence last, because reporting resets the presence-changed flag, which the update of the "may have
         // missed" flags reads above.
         self.presence.report_devices(&self.membership, &self.links, &mut self.outbox);
@@ -115,6 +118,13 @@ impl Peer {
         let forked = self.replication.forked_authors().filter(|it| self.membership.is_in_roster(*it)).collect();
         self.with_connections(|connections, ctx| connections.set_forked_authors(ctx, forked));
         self.with_connections(Connections::trim_spare_links);
+    }
+
+    fn update_detours(&mut self) {
+        let carries_tunnels = self.transfers.relays_for_others();
+        if self.with_connections(|connections, ctx| connections.update_detours(ctx, carries_tunnels)) {
+            self.delivery.handle_route_change();
+        }
     }
 
     /// Executes the negotiation's actions, and sends the Hellos that are due. Returns whether there was any action.
@@ -218,6 +228,9 @@ impl Peer {
             Timer::Topology => self.connections.topology.poll_timeout(),
             Timer::Lan => self.connections.lan.poll_timeout(),
             Timer::Routing => self.connections.routing_timeout(),
+            Timer::Detours => self.connections.detours.poll_timeout(),
+            Timer::Notes => self.connections.notes.poll_timeout(),
+            Timer::Tunnels => self.links.tunnels.poll_timeout(),
             Timer::Receipts => self.delivery.poll_timeout(),
             Timer::Typing => self.typing.poll_timeout(),
             Timer::Sync => self.replication.sync().poll_timeout(),

@@ -92,6 +92,9 @@ impl Peer {
             self.apply_commit_effects();
             let entries = self.with_mailbox(|mailbox, ctx| mailbox.finish_call(ctx, reply));
             self.release_vouched(&entries);
+            if self.mailbox.take_has_left_news() {
+                self.connections.notes.announce_news();
+            }
             if let Some(progress) = self.mailbox.take_progress() {
                 self.delivery.handle_mailbox(progress);
             }

@@ -44,6 +44,7 @@ impl Peer {
             directory: self.membership.directory(),
             log: &mut self.log,
             overlay: self.connections.topology.overlay(),
+            detours: &self.connections.detours,
             floods: self.connections.lan.has_neighbours(),
             sender: sender!(self),
         };

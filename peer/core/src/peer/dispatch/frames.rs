@@ -26,6 +26,7 @@ impl Peer {
                 Incoming::Ready(agreed) => self.handle_channel_ready(connection, agreed),
                 Incoming::Control(frame) => self.handle_frame(from, frame)?,
                 Incoming::Bulk(frame) => self.transfers.handle_bulk(now.time, from, frame),
+                Incoming::Tunnel(message) => self.handle_tunnel_message(from, message),
             }
             Ok(())
         });
@@ -35,7 +36,7 @@ impl Peer {
         }
     }
 
-    fn handle_frame(&mut self, from: DeviceId, frame: Frame) -> Result<(), String> {
+    pub(super) fn handle_frame(&mut self, from: DeviceId, frame: Frame) -> Result<(), String> {
         let (now, downloads) = (self.now.time, &mut self.transfers.downloads);
         match frame {
             Frame::Have(heads) => {
@@ -59,6 +60,11 @@ impl Peer {
             }
             Frame::Receipts(list) => self.with_delivery(|delivery, ctx| delivery.handle_receipts(ctx, from, list)),
             Frame::Typing(active) => self.typing.handle_indicator(now, from, active),
+            Frame::Reach(reach) => {
+                let missing = self.connections.detours.handle_reach(from, reach);
+                self.replication.handle_missing_links(now, &self.log, from, missing);
+                self.delivery.handle_route_change();
+            }
             Frame::Ledger(news) => self.handle_ledger_update(from, news)?,
 
             Frame::Seeding { roots, stopped } => {

@@ -8,3 +8,4 @@ mod contexts;
 mod entries;
 mod frames;
 mod signals;
+mod tunnels;

@@ -9,16 +9,29 @@ use crate::network::capabilities::Capabilities;
 use crate::network::negotiation::ConnectionId;
 use crate::network::signal::{Purpose, Signal, SignalError};
 use crate::peer::Peer;
-use crate::peer::connections::SignalSource;
+use crate::peer::connections::{SignalSource, UnverifiedNote};
 
 impl Peer {
     pub(in crate::peer) fn handle_cluster_signal(&mut self, from: DeviceId, payload: Bytes) {
         self.connections.signalling.mark_attached(from);
         if self.membership.directory().device(from).is_some() {
+            if let Some(note) = UnverifiedNote::parse(payload.clone()) {
+                return self.handle_note(from, note);
+            }
             self.handle_signal(SignalSource::Relayed(from), |key| Signal::open(payload, key));
         } else {
             self.membership.authority_mut().handle_unknown_signal(self.now.time, &mut self.outbox, from, payload);
         }
+    }
+
+    fn handle_note(&mut self, from: DeviceId, note: UnverifiedNote) {
+        let Some(note) = self.with_connections(|connections, ctx| connections.notes.accept(ctx, from, note)) else {
+            return;
+        };
+        if note.has_news {
+            self.mailbox.handle_news(self.now.time);
+        }
+        self.with_delivery(|delivery, ctx| delivery.handle_receipts(ctx, from, Vec::from_iter(note.receipt)));
     }
 
     pub(super) fn handle_signal(
@@ -68,7 +81,10 @@ impl Peer {
             Purpose::Bulk => self.transfers.seeding.drop_requests_of(device),
             Purpose::Control => {
                 self.with_ledger(|ledger, _, _| ledger.link_down(device));
+                self.connections.detours.link_down(device);
                 if was_linked {
+                    // The link may have lost entries.
+                    self.mailbox.poll_soon(self.now.time);
                     self.replication.link_down(self.now.time, &self.log, device);
                     self.delivery.handle_route_change();
                     self.outbox.event(Event::LinkDown(device));

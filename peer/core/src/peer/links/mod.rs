@@ -2,6 +2,7 @@
 
 mod channel;
 mod extra;
+mod tunnels;
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,9 @@ use rockpool_proto::limits::PEER_FRAME_BYTES_MAX;
 use self::channel::Channel;
 pub(super) use self::extra::ExtraAction;
 use self::extra::ExtraConnections;
+pub(super) use self::tunnels::{TunnelAction, TunnelContext, TunnelFrame};
+use self::tunnels::{Tunnels, is_tunnel_message};
+use super::membership::Membership;
 use super::misbehaviour::MisbehaviourReports;
 use crate::api::event::Warning;
 use crate::api::outbox::Outbox;
@@ -55,6 +59,7 @@ pub(super) enum Incoming {
     Ready(Capabilities),
     Control(Frame),
     Bulk(BulkFrame),
+    Tunnel(Bytes),
 }
 
 /// The channels to all devices that have a connection.
@@ -65,6 +70,7 @@ pub(super) struct Links {
     me: DeviceId,
     links: BTreeMap<DeviceId, Link>,
     pub(super) extra: ExtraConnections,
+    pub(super) tunnels: Tunnels,
 }
 
 /// The Control and Bulk channels to one device.
@@ -94,8 +100,9 @@ impl Link {
 }
 
 impl Links {
-    pub(super) fn new(me: DeviceId) -> Links {
-        Links { stated_time: None, me, links: BTreeMap::new(), extra: ExtraConnections::new(me) }
+    pub(super) fn new(local: &LocalDevice) -> Links {
+        let (me, tunnels) = (local.id, Tunnels::new(local));
+        Links { stated_time: None, me, links: BTreeMap::new(), extra: ExtraConnections::new(me), tunnels }
     }
 
     // ---- Queries -----------------------------------------------------------------------------------------------------
@@ -124,6 +131,21 @@ impl Links {
         self.links.get(&device).is_some_and(|link| link.ready_control().and(link.ready_bulk()).is_some())
     }
 
+    /// Returns whether file data can be exchanged with a device, over its link or through a tunnel.
+    pub(super) fn carries_files(&self, device: DeviceId) -> bool {
+        self.carries_bulk(device) || self.tunnels.is_open(device)
+    }
+
+    /// Returns whether a tunnel to `device` through `carrier` is allowed, needed and possible.
+    pub(super) fn may_tunnel(&self, membership: &Membership, device: DeviceId, carrier: DeviceId) -> bool {
+        let is_allowed = !membership.is_excluded(device) && !membership.authority().is_forked();
+        is_allowed && !self.is_linked(device) && self.carries_bulk(carrier)
+    }
+
+    pub(super) fn linked_with(&self, feature: Features) -> impl Iterator<Item = DeviceId> {
+        self.channels_with(feature).map(|channel| channel.connection.device)
+    }
+
     /// Returns whether a device's control channel is ready and not congested.
     pub(super) fn has_capacity(&self, device: DeviceId) -> bool {
         self.ready_control(device).is_some_and(|channel| channel.unsent_bytes < CONTROL_BUSY_BYTES)
@@ -141,7 +163,7 @@ impl Links {
 
     /// Returns the linked devices that understand receipts and typing indicators.
     pub(super) fn receipt_neighbours(&self) -> impl Iterator<Item = DeviceId> {
-        self.channels_with(Features::RECEIPTS).map(|channel| channel.connection.device)
+        self.linked_with(Features::RECEIPTS)
     }
 
     /// Returns the linked devices that receive broadcasts, with the congestion of their media channels.
@@ -230,6 +252,15 @@ impl Links {
         }
     }
 
+    pub(super) fn advance_tunnels(&mut self, now: Time, membership: &Membership) {
+        for (device, carrier) in self.tunnels.routes() {
+            match self.may_tunnel(membership, device, carrier) {
+                true => self.tunnels.advance(now, device),
+                false => self.tunnels.close(device),
+            }
+        }
+    }
+
     // ---- Sending -----------------------------------------------------------------------------------------------------
 
     /// Sends a frame if the device's control channel is ready. The caller has checked that the device may get it.
@@ -241,8 +272,12 @@ impl Links {
 
     /// Sends bulk frames. They are dropped if the channel is gone, since the requester then asks again.
     pub(super) fn send_bulk(&mut self, outbox: &mut Outbox, device: DeviceId, frames: Vec<Bytes>) {
-        let Some(connection) = self.bulk_connection(device) else { return };
-        let frames = self.extra.send(outbox, connection, frames);
+        let Some(connection) = self.bulk_connection(device) else {
+            return frames.into_iter().for_each(|frame| self.tunnels.send(device, Purpose::Bulk, frame));
+        };
+        // A tunnel's records must stay in order, so they take no extra connection.
+        let (mut frames, ranges): (Vec<_>, _) = frames.into_iter().partition(|frame| is_tunnel_message(frame));
+        frames.extend(self.extra.send(outbox, connection, ranges));
         if !frames.is_empty() {
             self.send(outbox, connection, frames);
         }
@@ -331,6 +366,7 @@ impl Links {
                 self.extra.handle_mark(connection, count);
                 Ok(Incoming::Handled)
             }
+            Purpose::Bulk if is_tunnel_message(&message) => Ok(Incoming::Tunnel(message)),
             Purpose::Bulk => match BulkFrame::decode(message).map_err(|error| error.to_string())? {
                 BulkFrame::Hello => Ok(self.handle_hello(ctx.outbox, connection)),
                 BulkFrame::HelloAck => Ok(self.advance_handshake(connection, Channel::handle_hello_ack)),

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rockpool_base::{Rate, TokenBucket};
 use rockpool_proto::DeviceId;
 use rockpool_proto::limits::MAILBOX_CHAINS_PER_CALL_MAX;
 use rockpool_proto::meta::v1::{
@@ -42,10 +43,12 @@ use crate::common::time::Time;
 use crate::entry::{EntryId, StoredEntry};
 use crate::log::MessageLog;
 
-/// The interval between polls. Entries of present devices arrive over links; a poll finds those that did not.
+/// The interval between polls. Entries of present devices arrive over links or follow a note; a poll finds the rest.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay that gathers several changes of the roster or the log into one poll.
 const COALESCE_DELAY: Duration = Duration::from_secs(2);
+/// The limit on the polls that notes cause. Each takes a second call to report, and the cluster allows an account five a second.
+const NOTED_POLL_RATE: Rate = Rate::per_second(32, 2);
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 
 /// What the cluster holds of our chain, and what it wants of it.
@@ -70,6 +73,8 @@ impl HeldRange {
 struct PendingCall {
     id: CallId,
     has_entries: bool,
+    /// Whether the call leaves keys, or is the first to ask for some.
+    concerns_keys: bool,
 }
 
 /// The state of this device's exchange with the mailbox.
@@ -79,6 +84,11 @@ pub(super) struct Mailbox {
     is_on: bool,
     call: Option<PendingCall>,
     poll_at: Time,
+    noted_polls: TokenBucket,
+    /// Whether a call has left something that others should fetch or answer.
+    has_left_news: bool,
+    /// The epochs whose keys the last call asked for.
+    wanted_epochs: Vec<u64>,
     /// No call is made before this time, because the last one failed or achieved nothing.
     backoff_until: Option<Time>,
     pause: Duration,
@@ -114,6 +124,9 @@ impl Mailbox {
             is_on,
             call: None,
             poll_at: Time::default(),
+            noted_polls: TokenBucket::new(NOTED_POLL_RATE),
+            has_left_news: false,
+            wanted_epochs: Vec::new(),
             backoff_until: None,
             pause: BACKOFF_MIN,
             wake_at: None,
@@ -140,6 +153,10 @@ impl Mailbox {
 
     pub(super) fn take_progress(&mut self) -> Option<MailboxProgress> {
         self.progress.take()
+    }
+
+    pub(super) fn take_has_left_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_left_news)
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -177,6 +194,15 @@ impl Mailbox {
     /// Polls shortly: to fetch what a device wrote before it had a link to this one, or to report what came over a link.
     pub(super) fn poll_soon(&mut self, now: Time) {
         self.poll_at = self.poll_at.min(now.after(COALESCE_DELAY));
+    }
+
+    /// Polls as soon as the limit allows, because a device without a link has left something.
+    pub(super) fn handle_news(&mut self, now: Time) {
+        let at = now.after(self.noted_polls.wait(now, 1));
+        if at < self.poll_at {
+            self.poll_at = at;
+            self.noted_polls.take(now, 1);
+        }
     }
 
     /// Handles the removal of our entries from `first` on.
@@ -218,7 +244,9 @@ impl Mailbox {
         }
         let request = MailboxRequest { entries, restart, ..self.request(ctx) };
         let id = CallId(self.rng.random_bytes());
-        self.call = Some(PendingCall { id, has_entries: restart || !request.entries.is_empty() });
+        let asked = std::mem::replace(&mut self.wanted_epochs, request.wanted_epochs.clone());
+        let concerns_keys = !request.keys.is_empty() || request.wanted_epochs.iter().any(|it| !asked.contains(it));
+        self.call = Some(PendingCall { id, has_entries: restart || !request.entries.is_empty(), concerns_keys });
         (self.poll_at, self.wake_at) = (now.after(POLL_INTERVAL), None);
         ctx.outbox.call(id, Call::Kept(StoredMessageCall::Mailbox(Box::new(request))));
     }
@@ -315,7 +343,8 @@ impl Mailbox {
 
     /// Adds a reply's entries to the log and returns them, and schedules the next call.
     pub(super) fn finish_call(&mut self, ctx: &mut MailboxContext<'_>, reply: &MailboxReply) -> Vec<Arc<StoredEntry>> {
-        let (now, had_entries) = (ctx.now.time, self.call.take().is_some_and(|call| call.has_entries));
+        let (now, call) = (ctx.now.time, self.call.take());
+        let (had_entries, concerns_keys) = call.map_or((false, false), |call| (call.has_entries, call.concerns_keys));
         if ctx.membership.authority().ledger().is_some_and(|ledger| ledger.epoch().0 < reply.ledger_epoch) {
             ctx.membership.authority_mut().update(|ledger| ledger.fetch_commits(now));
         }
@@ -332,7 +361,7 @@ impl Mailbox {
             inserted.entries.extend(self.recovery.handle_entries(ctx, std::mem::take(&mut inserted.own)));
         }
         inserted.replaced.iter().for_each(|first| ctx.outbox.warn(Warning::Equivocation(*first)));
-        ctx.replication.sync.announce_entries(now, &inserted.entries);
+        ctx.replication.sync.announce_chains(now, inserted.entries.iter().map(|entry| entry.id.device));
         if !reply.more {
             clear_missed_flags(ctx, &reply.reported_heads);
         }
@@ -340,6 +369,7 @@ impl Mailbox {
         self.skipped.extend(inserted.stalled);
         self.wrapped_keys = keys::wrap(ctx, &reply.wanted_keys, &mut self.rng);
         let has_moved = self.update_held_range(ctx, reply);
+        self.has_left_news |= (had_entries && has_moved) || concerns_keys;
 
         let has_fetched = has_stalled || !inserted.entries.is_empty() || self.recovery.is_running();
         if has_fetched || !self.wrapped_keys.is_empty() || !self.received_epochs.is_empty() {

@@ -19,6 +19,7 @@ use rockpool_trust::Misbehaviour;
 
 use self::missed::{MissedContext, MissedMessages};
 use self::unknown_authors::UnknownAuthors;
+use super::connections::Detours;
 use super::sender::Sender;
 use crate::api::event::Warning;
 use crate::api::outbox::Outbox;
@@ -50,6 +51,7 @@ pub(super) struct ReplicationContext<'a> {
     pub(super) directory: &'a Directory,
     pub(super) log: &'a mut MessageLog,
     pub(super) overlay: &'a Overlay,
+    pub(super) detours: &'a Detours,
     /// Whether new entries are forwarded on all links, because the overlay does not know the links made over the LAN.
     pub(super) floods: bool,
     pub(super) sender: Sender<'a>,
@@ -160,6 +162,18 @@ impl Replication {
     /// Lets a device request the entries that were not pushed to it while its link was congested.
     pub(super) fn handle_link_drained(&mut self, log: &MessageLog, device: DeviceId) {
         self.sync.resend_heads(device, log);
+    }
+
+    /// Lets a neighbour and the devices that it has no link to catch up on what was written before it said so.
+    pub(super) fn handle_missing_links(
+        &mut self,
+        now: Time,
+        log: &MessageLog,
+        neighbour: DeviceId,
+        missing: BTreeSet<DeviceId>,
+    ) {
+        let authors = missing.into_iter().flat_map(|device| [device, neighbour]);
+        self.sync.announce_chains(now, authors.filter(|author| log.chain_length(*author) > 0));
     }
 
     /// Handles the cluster's record of who was present while this device was offline.
@@ -290,15 +304,21 @@ impl Replication {
         accepted
     }
 
-    /// Requests the next entries, and forwards pushed ones along the overlay if it is not a full mesh.
+    /// Requests the next entries, and forwards pushed ones along a tree and around missing links.
     pub(super) fn finish_entries(&mut self, ctx: &mut ReplicationContext<'_>, accepted: &AcceptedEntries) {
         let AcceptedEntries { entries, from, answers, highest_counter } = accepted;
         self.sync.handle_entries(ctx.now, *from, *answers, *highest_counter, entries, ctx.log);
-        let Some(first) = entries.first().filter(|_| answers.is_none()) else { return };
-        let onward = match ctx.floods {
-            true => ctx.sender.links.linked().filter(|device| ![*from, first.id.device].contains(device)).collect(),
-            false => ctx.overlay.onward(ctx.log.local_device_id(), first.id.device, *from),
-        };
+        let Some(author) = entries.first().map(|first| first.id.device) else { return };
+        let others = || ctx.sender.links.linked().filter(|device| ![*from, author].contains(device));
+        let mut onward = Vec::from_iter(others().filter(|device| ctx.detours.are_apart(author, *device)));
+        if answers.is_some() {
+            // These may be older than what a neighbour may read, so it must request them.
+            return self.sync.announce_chains(ctx.now, (!onward.is_empty()).then_some(author));
+        }
+        match ctx.floods {
+            true => onward.extend(others()),
+            false => onward.extend(ctx.overlay.onward(ctx.log.local_device_id(), author, *from)),
+        }
         if !onward.is_empty() {
             // Reread the entries from the log, since some may have been retracted before they arrived.
             let entries: Vec<_> = entries.iter().filter_map(|entry| ctx.log.entry(entry.id)).collect();
@@ -488,7 +508,15 @@ mod tests {
         let overlay = &Overlay::default();
         let (log, sender) = f.log_and_sender();
         let (now, directory) = (sender.now.time, sender.membership.directory());
-        work(&mut ReplicationContext { now, directory, log, overlay, floods: false, sender })
+        work(&mut ReplicationContext {
+            now,
+            directory,
+            log,
+            overlay,
+            detours: &Detours::default(),
+            floods: false,
+            sender,
+        })
     }
 
     /// Receives entries from Bob, and returns how many were accepted.

@@ -4,6 +4,7 @@ mod board;
 mod compat;
 mod conversation;
 mod delivery;
+mod detours;
 mod extra_connections;
 mod fault_injection;
 mod file_transfer;

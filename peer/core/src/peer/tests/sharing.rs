@@ -25,6 +25,10 @@ fn start_pool() -> World {
     world
 }
 
+fn set_relaying(world: &mut World, node: usize, on: bool) {
+    world.submit_command(node, Command::Transfer(TransferCommand::SetRelaying(on)));
+}
+
 fn stored_bytes(world: &World, node: usize, download: DownloadId) -> u64 {
     world.nodes[node].downloads.get(&download).map_or(0, |files| files.stored_bytes)
 }
@@ -48,8 +52,6 @@ fn device_without_a_link_to_the_sender_downloads_through_a_relay() {
 fn device_that_refuses_to_relay_stops_at_once_and_can_start_again() {
     let mut world = start_pool();
     let offer = world.offer_files(ANN, Source::new(&[("a", content(12 << 20, 1))]));
-    let set_relaying =
-        |world: &mut World, node, on| world.submit_command(node, Command::Transfer(TransferCommand::SetRelaying(on)));
     set_relaying(&mut world, DAN, false);
     world.run_for(SETTLE_US);
     world.cut_links(ANN, BOB);
@@ -101,8 +103,8 @@ fn unfinished_download_serves_its_manifest_and_segments_after_the_sender_has_gon
 }
 
 #[test]
-fn whispered_files_are_neither_announced_nor_relayed() {
-    let (mut world, source) = (start_pool(), Source::new(&[("plan", content(24 << 20, 1))]));
+fn whispered_files_pass_through_a_member_that_learns_nothing_of_them() {
+    let (mut world, source) = (start_pool(), Source::new(&[("plan", content(6 << 20, 1))]));
     let (root, to) = (source.manifest.root(), Recipient::Person(world.nodes[BOB].account));
     let what = WhisperContent::Files { manifest: (*source.manifest).clone(), name: "plan".into() };
     world.nodes[ANN].sources.insert(root, source);
@@ -123,8 +125,21 @@ fn whispered_files_are_neither_announced_nor_relayed() {
         }
         assert_eq!(world.nodes[node].sent_bytes, before, "device {node} answers");
     }
+    [EVE, DAN].into_iter().for_each(|node| set_relaying(&mut world, node, false));
     world.run_for(3 * SETTLE_US);
-    assert!(!world.is_download_complete(BOB, download));
     assert!(world.nodes[BOB].events.iter().any(|event| matches!(event, Event::DownloadUnreachable { .. })));
-    assert_eq!(world.nodes[EVE].transfer_frames, 0);
+
+    // The first carrier stops halfway, without a word to the tunnel's ends.
+    let before = stored_bytes(&world, BOB, download);
+    set_relaying(&mut world, DAN, true);
+    world.run_until(1_000_000, |world| stored_bytes(world, BOB, download) > before);
+    set_relaying(&mut world, DAN, false);
+    set_relaying(&mut world, EVE, true);
+    world.run_until(SETTLE_US, |world| world.is_download_complete(BOB, download));
+    assert!(world.nodes[BOB].downloads[&download].parts.values().eq(&world.nodes[ANN].sources[&root].contents));
+    assert!(world.nodes[EVE].sent_bytes > 1 << 20);
+    assert_eq!((world.nodes[EVE].transfer_frames, world.peer(EVE).relay_cache_bytes()), (0, 0));
+    world.run_for(SETTLE_US);
+    assert!(matches!(world.peer(ANN).uploads(Time(world.now_us))[..], [(_, Upload { state: UploadState::Done, .. })]));
+    assert!(world.reports.is_empty());
 }

@@ -38,7 +38,8 @@ impl<'a> TransferContext<'a> {
 
     /// Sends a frame that needs [`Features::FILE_DETAILS`], if the device has that feature.
     pub(super) fn send_detail(&mut self, device: DeviceId, frame: Frame) {
-        if self.sender.links.capabilities(device).is_some_and(|it| it.features.contains(Features::FILE_DETAILS)) {
+        let links = &self.sender.links;
+        if links.linked_with(Features::FILE_DETAILS).any(|it| it == device) || links.tunnels.is_open(device) {
             self.sender.send(device, frame);
         }
     }

@@ -100,6 +100,11 @@ impl Downloads {
         self.of_root(root).any(|download| download.needs_seeders() && download.is_waiting())
     }
 
+    /// Returns whether a download needs files that `author` has whispered.
+    pub(crate) fn awaits_whisper_of(&self, author: DeviceId) -> bool {
+        self.needing_seeders().any(|(id, offer, _)| offer.device == author && !self.public.contains(&id))
+    }
+
     pub(super) fn has_announced(&self, device: DeviceId, root: Root) -> bool {
         self.announced.get(&device).is_some_and(|roots| roots.contains(&root))
     }
@@ -236,6 +241,9 @@ impl Downloads {
             }
             seeders.extend(links.linked().filter(can_serve).map(|seeder| (seeder, Holding::Whole)));
             seeders.retain(|device, _| links.carries_bulk(*device));
+            if is_whispered && is_open && links.tunnels.is_open(offer.device) {
+                seeders.insert(offer.device, Holding::Whole);
+            }
             if !is_open && !self.announced.values().any(seeds_it) {
                 download.handle_withdrawn();
             }

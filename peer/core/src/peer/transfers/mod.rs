@@ -288,7 +288,7 @@ impl Transfers {
     }
 
     pub(super) fn uploads(&self, now: Time, links: &Links) -> Vec<(Root, Upload)> {
-        self.seeding.uploads.list(now, |device| links.is_linked(device))
+        self.seeding.uploads.list(now, |device| links.is_linked(device) || links.tunnels.is_open(device))
     }
 
     pub(super) fn upload_timeout(&self) -> Option<Time> {
@@ -339,6 +339,10 @@ impl Transfers {
 
     pub(super) fn relay_cache_bytes(&self) -> u64 {
         self.relaying.cached_bytes()
+    }
+
+    pub(super) fn relays_for_others(&self) -> bool {
+        self.downloads.is_sharing && !self.refuses_to_relay
     }
 
     pub(super) fn enable_sharing(&mut self) {

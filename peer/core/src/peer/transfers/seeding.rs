@@ -230,6 +230,18 @@ impl Seeding {
         self.seeder.handle_sent(device, bytes);
     }
 
+    /// Counts a tunnel's message as unsent to a linked device. Returns `false` if there is no room for it.
+    pub(crate) fn reserve(&mut self, device: DeviceId, message: &[u8]) -> bool {
+        self.seeder.reserve(device, message.len() as u64)
+    }
+
+    /// Passes on a message of other devices' tunnel, under the upload limit.
+    pub(crate) fn carry(&mut self, to: DeviceId, message: Bytes) {
+        if self.reserve(to, &message) {
+            self.uploads.enqueue(to, None, vec![message]);
+        }
+    }
+
     /// Drops the requests of a device whose bulk channel has closed.
     pub(crate) fn drop_requests_of(&mut self, device: DeviceId) {
         self.seeder.drop_device(device);
@@ -253,7 +265,7 @@ impl Seeding {
     ) -> Vec<EntryId> {
         match self.seeder.handle_read(ticket, result) {
             ReadOutcome::Nothing => {}
-            ReadOutcome::Frames(device, root, frames) => self.uploads.enqueue(device, root, frames),
+            ReadOutcome::Frames(device, root, frames) => self.uploads.enqueue(device, Some(root), frames),
             ReadOutcome::Failed { device, request, failure: ReadFailure::Failed(_), .. } => {
                 ctx.sender.send(device, Frame::RangesRefused { request, reason: RefusedReason::ReadFailed });
             }

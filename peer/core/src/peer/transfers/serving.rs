@@ -79,7 +79,7 @@ impl Transfers {
         offer: EntryId,
         relays_max: u32,
     ) {
-        if self.downloads.is_sharing && !self.refuses_to_relay && transfer.sender.links.carries_bulk(client) {
+        if self.relays_for_others() && transfer.sender.links.carries_bulk(client) {
             let Transfers { seeding, downloads, jobs, relaying, .. } = self;
             relaying.handle_request(RelayContext { transfer, seeding, downloads, jobs }, client, offer, relays_max);
         }
@@ -88,8 +88,10 @@ impl Transfers {
     /// Starts the reads of the ranges that can be sent next. Returns whether there were any.
     pub(super) fn start_reads(&mut self, ctx: &mut TransferContext<'_>) -> bool {
         let mut has_read = false;
-        while let Some((ticket, range)) =
-            self.seeding.seeder.poll_read(self.downloads.counters_mut(), |device| ctx.sender.links.carries_bulk(device))
+        while let Some((ticket, range)) = self
+            .seeding
+            .seeder
+            .poll_read(self.downloads.counters_mut(), |device| ctx.sender.links.carries_files(device))
         {
             has_read = true;
             match self.find_work(ticket, range) {

@@ -53,8 +53,8 @@ struct Receiver {
 #[derive(Debug, Default)]
 pub(super) struct Uploads {
     pub(super) limit: RateLimit,
-    /// Each device's waiting frames. They count as unsent in the seeder, which bounds them.
-    queues: BTreeMap<DeviceId, VecDeque<(Root, Bytes)>>,
+    /// Each device's waiting frames. They count as unsent in the seeder, which bounds them. A tunnel's have no root.
+    queues: BTreeMap<DeviceId, VecDeque<(Option<Root>, Bytes)>>,
     /// The device that got the latest frame.
     turn: Option<DeviceId>,
     receivers: BTreeMap<Root, BTreeMap<DeviceId, Receiver>>,
@@ -63,7 +63,7 @@ pub(super) struct Uploads {
 }
 
 impl Uploads {
-    pub(super) fn enqueue(&mut self, device: DeviceId, root: Root, frames: Vec<Bytes>) {
+    pub(super) fn enqueue(&mut self, device: DeviceId, root: Option<Root>, frames: Vec<Bytes>) {
         if !frames.is_empty() {
             self.queues.entry(device).or_default().extend(frames.into_iter().map(|frame| (root, frame)));
         }
@@ -84,7 +84,7 @@ impl Uploads {
         let mut frames = Vec::with_capacity(count);
         for (root, frame) in queue.drain(..count) {
             self.limit.charge(now, frame.len() as u64);
-            if let Some(receiver) = self.receivers.get_mut(&root).and_then(|all| all.get_mut(&device)) {
+            if let Some(receiver) = root.and_then(|root| self.receivers.get_mut(&root)?.get_mut(&device)) {
                 (receiver.sent_bytes, receiver.last_active) = (receiver.sent_bytes + frame.len() as u64, now);
             }
             frames.push(frame);
@@ -182,7 +182,7 @@ mod tests {
         uploads.limit.set_rate(now, NonZeroU64::new(16));
         // A ZEROS frame of one group, which is only a header.
         let frame = |request: u8| Bytes::from(vec![6, 0, 0, 1, 0, 0, 0, request, 0, 0, 0, 0, 0, 0, 0, 0]);
-        DEVICES.iter().for_each(|device| uploads.enqueue(*device, ROOT, vec![frame(1), frame(2), frame(3)]));
+        DEVICES.iter().for_each(|device| uploads.enqueue(*device, Some(ROOT), vec![frame(1), frame(2), frame(3)]));
         assert_eq!(uploads.cancel(DEVICES[0], 2), 16);
         let mut sent = Vec::new();
         loop {
