@@ -13,6 +13,7 @@
 //!   large-tables  time and memory of statements that change millions of rows; --against PostgreSQL
 //!   analytics  CPU time of TPC-H, scans and bulk loads, beside PostgreSQL, which it starts itself
 //!   commands   latency of a device's commands while it hashes an offer or relays a download
+//!   detours    delay of a message between devices that cannot link, through a member and through the mailbox
 //!   churn      thirty devices chat for ten minutes while some are killed and others start
 //!   live       a broadcast to 9, 27 and 63 devices: delay, loss, upload, and the effect on chat latency
 //! ```
@@ -25,6 +26,7 @@ mod abuse;
 mod analytics;
 mod churn;
 mod commands;
+mod detours;
 mod devices;
 mod engine;
 mod failover;
@@ -114,6 +116,12 @@ enum Command {
     Churn(churn::Settings),
     /// Measure how quickly a device answers while it hashes a large offer, and while it relays a download
     Commands(commands::Settings),
+    /// Measure how long a message takes between two devices that cannot link: through a member, and through the mailbox
+    Detours {
+        /// How many messages take each way
+        #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=1000))]
+        rounds: u32,
+    },
     /// Measure delay, loss and upload of a broadcast, and chat latency during it
     Live(live::Settings),
     /// Measure time and memory of loading, changing, indexing and dropping a large table
@@ -210,6 +218,7 @@ fn run(cli: &Cli) -> Result<()> {
         }
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
         Command::Commands(settings) => commands::run(&root, settings, &mut report)?,
+        Command::Detours { rounds } => detours::run(&root, *rounds, &mut report)?,
         Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
         Command::Devices(settings) => return devices::run(&root, settings, report, cli.json),
         Command::Live(settings) => live::run(&root, settings, &mut report)?,

@@ -152,6 +152,8 @@ marks! {
     COORDINATOR_LEASE_LOST: "a coordinator found that it had lost its lease",
     COORDINATOR_TAKEN_OVER: "a coordinator was taken over",
     MESSAGE_ACKNOWLEDGED: "a message was acknowledged",
+    DETOUR_BY_MEMBER: "devices without a link talked at once through a member",
+    DETOUR_BY_MAILBOX: "devices without a link talked at once through the mailbox",
     MAILBOX_CONVERSATION: "devices that were never online together read each other's messages",
     SAVED: "a saved message was opened",
     SNAPSHOT_GIVEN_UP: "a snapshot was given up",

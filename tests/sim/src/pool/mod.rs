@@ -30,6 +30,7 @@
 //! | `rollback` | a device whose store is restored from an old copy |
 //! | `conversation`, `stored` | whispers, edits, reactions; saved messages, announcements |
 //! | `mailbox` | entries that the cluster holds, and devices that are never online together |
+//! | `detours` | present devices that cannot link |
 //! | `mutant` | wrappers that inject bugs |
 //!
 //! Not simulated: the wire protocol between devices and nodes (`sqlnode/tests` covers it), guests, expiring accounts,
@@ -41,6 +42,7 @@ mod conversation;
 mod convert;
 mod database;
 mod delivery;
+mod detours;
 mod device;
 mod disk;
 mod files;
@@ -112,6 +114,8 @@ fn run_phases(world: &mut World) -> Result<(), Failure> {
     world.run_final_checks()?;
     crate::sql::run_final_checks(&mut world.sessions.with_cluster(&mut world.cluster))?;
     world.run_misbehaviour_test()?;
-    let tests_rollback = !world.misbehaviour.has_misbehaviour_begun() && world.cluster.plan.seed.is_multiple_of(3);
-    if tests_rollback { world.run_rollback_test(backups) } else { Ok(()) }
+    if world.misbehaviour.has_misbehaviour_begun() {
+        return Ok(());
+    }
+    if world.cluster.plan.seed.is_multiple_of(3) { world.run_rollback_test(backups) } else { world.run_detour_test() }
 }
