@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use rockpool_admin::doctor::{Finding, Level, check_certificates, check_host, check_ice_servers, check_members};
-use rockpool_cluster::config::{Config, Sources, StartConfig};
+use rockpool_cluster::config::{NodeConfig, Sources, StartConfig};
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::is_stateless;
 
@@ -54,7 +54,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     }
 }
 
-fn load_config(matches: &ArgMatches) -> Result<Config, StartError> {
+fn load_config(matches: &ArgMatches) -> Result<NodeConfig, StartError> {
     let is_given = matches.value_source("data") == Some(clap::parser::ValueSource::CommandLine);
     let data = matches.get_one::<PathBuf>("data").filter(|_| is_given);
     let flags = Vec::from_iter(data.map(|folder| ("data", folder.display().to_string())));

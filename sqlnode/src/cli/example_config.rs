@@ -1,7 +1,7 @@
 //! `rockpool-node example-config`. Its tests also generate `docs/reference/settings.md` from the same table.
 
 use rockpool_cli::{split_default, wrap};
-use rockpool_cluster::config::{SETTINGS, Setting};
+use rockpool_cluster::config::NodeSetting;
 
 const COMMENT_WIDTH: usize = 98;
 
@@ -17,6 +17,8 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("advertise", "node1.example.org"),
     ("web", "0.0.0.0:443"),
     ("web_url", "https://chat.example.org"),
+    ("one_address", "yes"),
+    ("trusted_proxies", "127.0.0.1"),
     ("web_cert", "/etc/rockpool/web.crt"),
     ("web_key", "/etc/rockpool/web.key"),
     ("acme", "letsencrypt"),
@@ -32,6 +34,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("sql_memory", "2GB"),
     ("passkey_origin", "https://chat.example.org"),
     ("push_services", "https://push.example.org"),
+    ("sign_ups", "invited"),
     ("stun", "0.0.0.0:3478"),
     ("ice_servers", "stun:turn.example.org:3478 turn:turn.example.org:3478"),
     ("turn_secret_file", "/etc/rockpool/turn-secret"),
@@ -46,7 +49,7 @@ struct Description {
     example: Option<&'static str>,
 }
 
-fn describe_setting(setting: &Setting) -> Description {
+fn describe_setting(setting: &NodeSetting) -> Description {
     let (meaning, default) = split_default(setting.help);
     let example = EXAMPLES.iter().find(|(key, _)| *key == setting.key).map(|(_, value)| *value);
     Description { meaning, default: default.unwrap_or("none"), example }
@@ -55,7 +58,7 @@ fn describe_setting(setting: &Setting) -> Description {
 /// Generates the example configuration file.
 pub(super) fn example_config_text() -> String {
     let mut text = HEADER.to_owned();
-    for setting in SETTINGS {
+    for setting in NodeSetting::all() {
         let Description { meaning, default, example } = describe_setting(setting);
         let mut comment = wrap(&format!("{meaning}."), COMMENT_WIDTH);
         if example.is_some() {
@@ -73,7 +76,7 @@ mod tests {
     use std::path::Path;
 
     use rockpool_cli::markdown_inline;
-    use rockpool_cluster::config::Config;
+    use rockpool_cluster::config::NodeConfig;
 
     use super::*;
 
@@ -102,7 +105,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
 |---|---|---|---|
 "#;
 
-    fn value_type_name(setting: &Setting) -> &'static str {
+    fn value_type_name(setting: &NodeSetting) -> &'static str {
         match setting.value_name {
             "DIR" => "folder",
             "FILE" => "file",
@@ -130,7 +133,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
     #[test]
     fn the_settings_reference_is_current() {
         let mut page = INTRODUCTION.to_owned();
-        for setting in SETTINGS {
+        for setting in NodeSetting::all() {
             let Description { meaning, default, example } = describe_setting(setting);
             assert!(meaning.split_whitespace().count() >= 4, "{} has no description", setting.key);
             let names =
@@ -150,7 +153,8 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
     fn load_and_format_settings(text: &str) -> String {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, text).unwrap();
-        let config = Config::gather(&[], |_| None, Some(file.path())).unwrap_or_else(|error| panic!("{text}: {error}"));
+        let config =
+            NodeConfig::gather(&[], |_| None, Some(file.path())).unwrap_or_else(|error| panic!("{text}: {error}"));
         format!("{config:?}").replace("\"./", "\"")
     }
 
@@ -158,7 +162,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
     fn uncommenting_a_default_changes_nothing() {
         let (text, defaults) = (example_config_text(), load_and_format_settings(""));
         assert_eq!(load_and_format_settings(&text), defaults);
-        for setting in SETTINGS {
+        for setting in NodeSetting::all() {
             let line = text.lines().find(|line| line.starts_with(&format!("#{} = ", setting.key))).expect(setting.key);
             let description = describe_setting(setting);
             if description.example.is_none() {
@@ -171,11 +175,11 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
     #[test]
     fn examples_are_valid_values() {
         for (key, value) in EXAMPLES {
-            let setting = Setting::named(key).expect(key);
+            let setting = NodeSetting::named(key).expect(key);
             // Skip the examples for secrets, which are placeholders, and for `turn_secret_file`, whose parser opens the
             // file.
             if !setting.secret && *key != "turn_secret_file" {
-                assert_eq!((setting.set)(&mut Config::default(), value), Ok(()), "{key}");
+                assert_eq!(setting.set(&mut NodeConfig::default(), value), Ok(()), "{key}");
             }
         }
     }

@@ -35,7 +35,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use rockpool_cluster::config::{SETTINGS, data_folder_in};
+use rockpool_cluster::config::{NodeSetting, data_folder_in};
 use rockpool_cluster::error::StartError;
 
 const ABOUT: &str =
@@ -133,7 +133,7 @@ fn command() -> Command {
             .help("The data folder of a node on this machine")
     };
     let mut start = Command::new("start").about("Run a node in the foreground").after_help(START_AFTER_HELP);
-    for setting in SETTINGS.iter().filter(|setting| setting.has_flag()) {
+    for setting in NodeSetting::all().iter().filter(|setting| setting.has_flag()) {
         let flag = setting.key.replace('_', "-");
         let help = format!("{} [env: {}]", setting.help, setting.variable());
         start = start.arg(Arg::new(setting.key).long(flag).value_name(setting.value_name).help(help));
@@ -276,7 +276,7 @@ mod tests {
         let mut command = command();
         command.clone().debug_assert();
         let help = command.find_subcommand_mut("start").unwrap().render_long_help().to_string();
-        for setting in SETTINGS {
+        for setting in NodeSetting::all() {
             assert!(!setting.has_flag() || help.contains(&format!("{} <", setting.flag())), "{}", setting.key);
             assert!(help.contains(&setting.variable()), "{}", setting.key);
         }

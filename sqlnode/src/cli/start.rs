@@ -1,19 +1,18 @@
 //! `rockpool-node start`: runs a node in the foreground until a signal stops it.
 
 use std::io::{IsTerminal, Write};
-use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use rockpool_cluster::config::{Config, SETTINGS, Sources, StartConfig, log_filter};
+use rockpool_cluster::config::{NodeConfig, NodeSetting, Sources, StartConfig, log_filter};
 use rockpool_cluster::error::StartError;
-use rockpool_database::address::{host_of, is_loopback};
+use rockpool_proto::operations::v1::OverviewReply;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::join_folder::JoinFolders;
 use super::{block_on, print_stdout};
-use crate::node::Node;
+use crate::node::{Node, reachable_address};
 
 const TOKEN_WARNING: &str = "other users of this machine can read the value of --token in the process list; use \
      --token-file or ROCKPOOL_TOKEN instead";
@@ -32,6 +31,11 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
         // Print the warning directly, because a log filter could hide it.
         let _ = writeln!(std::io::stderr(), "rockpool-node: warning: {TOKEN_WARNING}");
     }
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        if let Some(meant) = NodeSetting::misspelt_as(&name).map(NodeSetting::variable) {
+            let _ = writeln!(std::io::stderr(), "rockpool-node: warning: {name} is ignored; did you mean {meant}?");
+        }
+    }
     for notice in &start.notices {
         let _ = writeln!(std::io::stderr(), "rockpool-node: {notice}");
     }
@@ -46,7 +50,7 @@ type Flags = Vec<(&'static str, String)>;
 
 /// Loads the settings, and returns the flags whose addresses belong in `rockpool.toml`, which is unused with `--config`.
 fn load_config_and_flags(matches: &ArgMatches) -> Result<(StartConfig, Flags), StartError> {
-    let flags: Flags = SETTINGS
+    let flags: Flags = NodeSetting::all()
         .iter()
         .filter(|setting| setting.has_flag() && matches.value_source(setting.key) == Some(ValueSource::CommandLine))
         .filter_map(|setting| Some((setting.key, matches.get_one::<String>(setting.key)?.clone())))
@@ -73,8 +77,12 @@ async fn serve(start: StartConfig, flags: Flags, join: JoinFolders) -> Result<()
             _ = hang_up.recv() => {}
         }
     };
+    let starting = async {
+        let released = join.add_join_settings(config.released.clone()).await?;
+        Node::start_with(NodeConfig { released, access: config.access.clone() }).await
+    };
     let node = tokio::select! {
-        started = async { Node::start(join.add_join_settings(config.clone()).await?).await } => started?,
+        started = starting => started?,
         () = signalled() => return Ok(()),
     };
     if let Err(error) = start.save().and_then(|()| config.remember_addresses(&flags)) {
@@ -83,8 +91,12 @@ async fn serve(start: StartConfig, flags: Flags, join: JoinFolders) -> Result<()
     tokio::select! {
         ready = node.ready() => match ready {
             Ok(()) => {
+                let overview = node.hosting.describe().await;
                 // Keep serving even if stdout is closed.
-                let _ = print_stdout(&banner(&node, config));
+                let _ = print_stdout(&banner(&node, config, &overview));
+                if let Some(advice) = advice(&overview) {
+                    let _ = writeln!(std::io::stderr(), "rockpool-node: {advice}");
+                }
             }
             Err(error) => {
                 let failed = StartError::Failed(error);
@@ -156,19 +168,22 @@ pub(super) fn conninfo_quote(text: &str) -> String {
     if plain { text.to_owned() } else { format!("'{}'", text.replace('\\', r"\\").replace('\'', r"\'")) }
 }
 
-/// Returns a listener's advertised address, or its loopback address if it is bound to loopback.
-fn reachable_address(advertised: &str, bound: IpAddr) -> String {
-    let port = advertised.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-    match port {
-        Some(port) if bound.is_loopback() && !is_loopback(&host_of(advertised)) => {
-            SocketAddr::new(bound, port).to_string()
+/// Returns what an operator should know about who can use the node.
+fn advice(overview: &OverviewReply) -> Option<&'static str> {
+    match (overview.is_public, overview.sign_ups.as_str(), overview.has_accounts) {
+        (true, "open", _) => Some(
+            "warning: anybody who can reach this node can create an account. To change that: rockpool-node policy sign_ups=invited",
+        ),
+        (_, "invited", false) => Some("there is no account yet. `rockpool-node invite` prints an invite for the first"),
+        (false, _, false) => {
+            Some("only this machine can reach the node. For phones and other machines: rockpool-node setup")
         }
-        _ => advertised.to_owned(),
+        _ => None,
     }
 }
 
 /// Formats the startup banner: addresses and commands that the operator can paste.
-fn banner(node: &Node, config: &Config) -> String {
+fn banner(node: &Node, config: &NodeConfig, overview: &OverviewReply) -> String {
     let mut addresses = node.addresses().clone();
     addresses.pg = reachable_address(&addresses.pg, config.pg.ip());
     addresses.http = reachable_address(&addresses.http, config.http.ip());
@@ -181,8 +196,7 @@ fn banner(node: &Node, config: &Config) -> String {
         format!("host={host} port={port} user=root dbname=rockpool sslmode=verify-full sslrootcert={root}");
     let in_quotes = !connection.contains(['"', '$', '`', '\\']);
     let connection = if in_quotes { format!("\"{connection}\"") } else { shell_quote(&connection) };
-    let scheme = if is_loopback(&host_of(&addresses.http)) { "http" } else { "https" };
-    let console = format!("{scheme}://{}/ (role root; its password is the last field of pgpass)", addresses.http);
+    let console = format!("{} (`rockpool-node console` prints a link that logs in)", node.hosting.reach.console_url);
     let data = match &config.store.url {
         Some(url) => format!("data in       {url}"),
         None => format!("for SQL       PGPASSFILE={} psql {connection}", shell_quote(&in_folder("pgpass"))),
@@ -197,12 +211,11 @@ fn banner(node: &Node, config: &Config) -> String {
     };
     format!(
         "node {} of cluster {} is ready\n\
-         \n  for people    rockpool://{}/#{}\n{browsers}  {data}\n\
+         \n  for people    {}\n{browsers}  {data}\n\
          \x20 for watchers  http://{}/metrics\n  console       {console}\n  more nodes    rockpool-node token --data {folder}\n\n",
         node.identity().node_id,
         node.identity().cluster_id,
-        addresses.grpc,
-        node.fingerprint(),
+        overview.device_address,
         addresses.http,
     )
 }

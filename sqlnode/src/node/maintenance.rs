@@ -259,11 +259,19 @@ pub(super) async fn open_services(context: &NodeContext) -> Result<(), StartErro
     let coordinators =
         Coordinators::start(context.database.clone(), Arc::clone(&context.table) as _, context.ice.clone());
     let services = retry_until_majority(context, "the metadata services", || {
-        Services::open(context.database.clone(), coordinators.clone(), context.sign_ups, context.sign_ups_per_hour)
+        Services::open(context.database.clone(), coordinators.clone(), Default::default(), context.sign_ups_per_hour)
     })
     .await?;
     *context.coordinators.lock() = Some(coordinators);
-    let services = services.with_mailbox_limit(context.mailbox_disk);
+    let (node, setting) = (context.identity.node_id, context.reach.sign_ups);
+    let database = context.database.with_reserve();
+    let publish = || database.transaction(|tx| rockpool_metadata::meta::sign_up_rule::publish(tx, node, setting));
+    retry_until_majority(context, "its rule for sign-ups", publish).await?;
+    if let Some(settings) = &context.relay {
+        let relay = retry_until_majority(context, "the relay", || services.start_relay(settings.clone())).await?;
+        context.reach.relay.get_or_init(|| relay);
+    }
+    let services = services.with_mailbox_limit(context.mailbox_disk).with_sign_up_setting(setting);
     let routes = services.with_passwordless(context.passwordless.clone()).with_push(context.push.clone()).routes();
     context.late.put(with_instrumentation(routes, Arc::clone(&context.metrics)));
     Ok(())

@@ -19,6 +19,7 @@ mod maintenance;
 mod migration;
 mod probe;
 mod push_client;
+mod reach;
 mod root_password;
 mod scheduled_backups;
 mod stateless;
@@ -34,23 +35,23 @@ use identify::NodeIdentity;
 pub(crate) use migration::StoppedNode;
 use parking_lot::Mutex;
 use probe::NodeProbe;
+use reach::DeviceListeners;
+pub(crate) use reach::reachable_address;
 use rockpool_admin::administration::AdministrationService;
-use rockpool_admin::console::{Console, DataSources, StatisticsService, UserAccess};
+use rockpool_admin::console::{Console, DataSources, StatisticsService};
 use rockpool_admin::feed::FeedService;
+use rockpool_admin::hosting::{HostingService, Reach};
 use rockpool_admin::operations::OperationsService;
 use rockpool_admin::rotation::{NodeCredentials, RotationService, follow_rotations, link_tls_options};
 use rockpool_backup::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups};
 use rockpool_cluster::admission::DescriptorBudget;
 use rockpool_cluster::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
-use rockpool_cluster::config::{Config, WebUrl};
+use rockpool_cluster::config::{Config, NodeConfig, WebUrl, join_port};
 use rockpool_cluster::error::{ConfigError, StartError};
 use rockpool_cluster::identity::{
     DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState,
 };
-use rockpool_cluster::listen::stun::serve_stun;
-use rockpool_cluster::listen::web::WebListener;
 use rockpool_cluster::listen::{GrpcServer, LateRoutes, bind, http_acceptor, serve_http};
-use rockpool_database::address::is_loopback;
 use rockpool_database::clock::NodeClock;
 use rockpool_database::database::{Database, ExternalStore};
 use rockpool_database::locks::LockTimes;
@@ -59,14 +60,14 @@ use rockpool_database::metrics::Metrics;
 use rockpool_database::traces::Tracer;
 use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::ice::{CREDENTIAL_TTL, IceServers};
-use rockpool_metadata::meta::model::SignUpRule;
+use rockpool_metadata::relay::RelaySettings;
 use rockpool_metadata::services::PasswordlessSettings;
 use rockpool_metadata::web_push::PushSettings;
 use rockpool_pgwire::pg::{PgOptions, PgSecrets, PgServer};
 use rockpool_runtime::{Engine, EngineOptions, GroupStatus};
 use rockpool_sql::Caches;
 use scheduled_backups::BackupTask;
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -105,6 +106,7 @@ pub struct Node {
     table: Arc<MemberTable>,
     addresses: Addresses,
     web_url: Option<WebUrl>,
+    pub(crate) hosting: HostingService,
     engine: Option<Engine>,
     database: Database,
     pg: Arc<PgServer>,
@@ -142,7 +144,8 @@ struct NodeContext {
     passwordless: PasswordlessSettings,
     mailbox_disk: u64,
     push: PushSettings,
-    sign_ups: SignUpRule,
+    reach: Arc<Reach>,
+    relay: Option<RelaySettings>,
     sign_ups_per_hour: u32,
     ice: IceServers,
 }
@@ -156,6 +159,11 @@ struct Listeners {
 impl Node {
     /// Starts a node, and returns once it is listening. [`Node::ready`] waits until it is serving.
     pub async fn start(config: Config) -> Result<Node, StartError> {
+        Node::start_with(config.into()).await
+    }
+
+    #[doc(hidden)]
+    pub async fn start_with(config: NodeConfig) -> Result<Node, StartError> {
         let data = config.data.clone();
         let checked = tokio::task::spawn_blocking(move || folder_check::check_folder(&data)).await;
         checked.map_err(|error| StartError::Store(error.to_string()))??;
@@ -164,13 +172,10 @@ impl Node {
         let external = ExternalStore::new(&config.store, clock.clone());
         folder_check::check_store_setting(folder.path(), external.is_some())?;
         let (listeners, own) = bind_listeners(&config).await?;
-        let web = WebListener::open(&config).await?;
+        let for_devices = DeviceListeners::bind(&config, &own).await?;
+        let reach = Arc::new(for_devices.describe(&config, &own));
+        let DeviceListeners { web, udp, address: device_address, ice_servers, relay } = for_devices;
         let web_url = web.as_ref().map(|web| web.url.clone());
-        // Do not advertise a loopback web URL to devices on other machines.
-        let advertised_url =
-            web_url.as_ref().filter(|url| !is_loopback(&url.host) || is_loopback(&config.advertised_host()));
-        let (stun, stun_url) = bind_stun_socket(&config).await?.unzip();
-        let ice_servers: Vec<_> = stun_url.into_iter().chain(config.ice_servers.iter().cloned()).collect();
         let NodeIdentity { record, keyring, tls, root_password, addresses, joined } = match &external {
             Some(store) => stateless::establish_identity(&config, &folder, store, own).await?,
             None => identify::establish_identity(&config, &folder, own).await?,
@@ -183,11 +188,15 @@ impl Node {
             Some(store) => (None, Database::from_external(store)),
             None => {
                 let engine = open_engine(&folder, &record, &tls, &config).await?;
-                (Some(engine.clone()), Database::new(engine, Caches::default(), clock.clone()))
+                (
+                    Some(engine.clone()),
+                    Database::new(engine, Caches::scaled(rockpool_os::memory::budgeted), clock.clone()),
+                )
             }
         };
         folder.write_identity_as(&IdentityRecord { identity, store: StoreState::Opened }, engine.is_none())?;
         let table = MemberTable::open(folder.path(), identity, addresses.clone(), tls.clone(), joined)?;
+        table.set_device_address(identity.node_id, device_address.clone());
         let table = Arc::new(table);
         if let Some(engine) = &engine {
             engine.set_peers(&table.engine_peers()).map_err(engine_error)?;
@@ -255,9 +264,10 @@ impl Node {
             passwordless: PasswordlessSettings {
                 guest_stay: config.guest_stay,
                 passkey_origin: config.passkey_origin.clone(),
-                web_url: advertised_url.map(WebUrl::to_string),
+                web_url: reach.invite_site.clone(),
             },
-            sign_ups: config.sign_ups,
+            reach: Arc::clone(&reach),
+            relay,
             sign_ups_per_hour: config.sign_ups_per_hour,
             ice: IceServers::new(&ice_servers, config.turn_secret.clone(), CREDENTIAL_TTL),
         });
@@ -315,11 +325,19 @@ impl Node {
             root_password: Arc::clone(&context.root_password),
             audit: pg.audit_log().clone(),
         };
+        let hosting = HostingService {
+            node: Arc::clone(&probe) as _,
+            database: database.with_reserve(),
+            members: Arc::clone(&table),
+            audit: pg.audit_log().clone(),
+            reach: Arc::clone(&reach),
+            console_codes: Arc::default(),
+        };
         let statistics = StatisticsService::new(probe.clone(), Arc::clone(&table), pg.clone(), database.clone());
         let sources = DataSources {
             members: Arc::clone(&table),
             statistics: statistics.clone(),
-            user_access: UserAccess { web_url: web_url.as_ref().map(WebUrl::to_string), ice_servers },
+            hosting: hosting.clone(),
             probe: probe.clone(),
             admin: admin.clone(),
             administration: administration.clone(),
@@ -337,8 +355,10 @@ impl Node {
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
             .add_service(statistics.server())
             .add_service(operations.server())
+            .add_service(hosting.clone().server())
             .add_service(rotation.server());
         let mut grpc = GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?
+            .with_local_socket()
             .with_join_service(Arc::clone(&context.coordinators) as _);
         if let Some(engine) = &engine {
             grpc = grpc.with_links(engine.link_acceptor());
@@ -350,6 +370,7 @@ impl Node {
             table: Arc::clone(&context.table),
             addresses,
             web_url,
+            hosting: hosting.clone(),
             engine,
             database,
             pg: Arc::clone(&pg),
@@ -364,12 +385,19 @@ impl Node {
             let shared_state = grpc.shared_state(context.late.clone());
             let tls = context.table.subscribe_tls();
             let fingerprint = move || Fingerprint::of(&tls.borrow().authority);
-            tasks.spawn(web.serve(shared_state, node.addresses.grpc.clone(), fingerprint, closing.clone()));
+            tasks.spawn(web.serve(
+                shared_state,
+                device_address,
+                fingerprint,
+                Arc::clone(&reach.relay),
+                closing.clone(),
+            ));
         }
         tasks.spawn(grpc.serve(listeners.grpc, closing.clone()));
-        if let Some(socket) = stun {
-            tasks.spawn(serve_stun(socket, closing.clone()));
+        if let Some(udp) = udp {
+            tasks.spawn(closing.clone().run_until_cancelled_owned(udp.serve(Arc::clone(&reach.relay))));
         }
+        tasks.spawn(context.stopping.clone().run_until_cancelled_owned(hosting.follow_device_addresses()));
         if let Some(exporter) = exporter {
             tasks.spawn(exporter);
         }
@@ -502,34 +530,18 @@ impl Node {
     }
 }
 
-async fn bind_listeners(config: &Config) -> Result<(Listeners, Addresses), StartError> {
+async fn bind_listeners(config: &NodeConfig) -> Result<(Listeners, Addresses), StartError> {
     let (grpc, grpc_address) = bind("--grpc", config.grpc).await?;
     let (pg, pg_address) = bind("--pg", config.pg).await?;
     let (http, http_address) = bind("--http", config.http).await?;
     let host = config.advertised_host();
-    let host = if host.contains(':') { format!("[{host}]") } else { host };
     let own = Addresses {
         node_id: rockpool_proto::NodeId(0),
-        grpc: format!("{host}:{}", grpc_address.port()),
-        pg: format!("{host}:{}", pg_address.port()),
-        http: format!("{host}:{}", http_address.port()),
+        grpc: join_port(&host, config.access.advertised_port.unwrap_or(grpc_address.port())),
+        pg: join_port(&host, pg_address.port()),
+        http: join_port(&host, http_address.port()),
     };
     Ok((Listeners { grpc, pg, http }, own))
-}
-
-/// Binds the STUN socket if it is enabled, and returns it with the URL for devices.
-async fn bind_stun_socket(config: &Config) -> Result<Option<(UdpSocket, String)>, StartError> {
-    let Some(address) = config.stun else { return Ok(None) };
-    let failed = |source| StartError::Listen { flag: "--stun", address, source };
-    let socket = UdpSocket::bind(address).await.map_err(failed)?;
-    let bound = socket.local_addr().map_err(failed)?;
-    let url = match config.advertised_host() {
-        _ if config.advertise.is_none() && !bound.ip().is_unspecified() => format!("stun:{bound}"),
-        host if host.contains(':') => format!("stun:[{host}]:{}", bound.port()),
-        host => format!("stun:{host}:{}", bound.port()),
-    };
-    tracing::info!(url, "answering STUN");
-    Ok(Some((socket, url)))
 }
 
 /// Creates the tracer and its export task, if a collector is configured.

@@ -7,6 +7,7 @@
 //!   meta          the tables of accounts, pools and presence, and the SQL on them; `meta::compat` supports older data
 //!   rate_limits   limits on the calls of accounts and devices
 //!   ice           STUN and TURN servers for devices
+//!   relay         the node's own relay: the TURN server's driver, and pipes
 //!   web_push      the allowed push services, and VAPID
 //!   network       client addresses, as limits count them
 //!   database      the transaction interface
@@ -33,5 +34,7 @@ mod log_targets;
 pub mod meta;
 pub mod network;
 mod rate_limits;
+#[doc(hidden)]
+pub mod relay;
 pub mod services;
 pub mod web_push;

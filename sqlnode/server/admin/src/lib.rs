@@ -6,5 +6,6 @@ pub mod administration;
 pub mod console;
 pub mod doctor;
 pub mod feed;
+pub mod hosting;
 pub mod operations;
 pub mod rotation;

@@ -154,8 +154,8 @@ pub(super) fn quota_usage(
     quota: Quota,
     used: u64,
 ) -> Result<wire::QuotaUsage, DbError> {
-    let set = restrictions::quota(tx, subject, quota)?;
-    let limit = set.unwrap_or(quota.built_in_limit());
+    let set = restrictions::own_quota(tx, subject, quota)?;
+    let limit = restrictions::quota(tx, subject, quota)?.unwrap_or(quota.built_in_limit());
     Ok(wire::QuotaUsage { name: quota.name().to_owned(), used, limit, is_default: set.is_none() })
 }
 

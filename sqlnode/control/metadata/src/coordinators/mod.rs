@@ -31,7 +31,7 @@ mod signalling;
 mod streams;
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -47,6 +47,7 @@ use rockpool_proto::cluster::v1::rooms_client::RoomsClient;
 use rockpool_proto::cluster::v1::{EvictRequest, RefreshRequest};
 use rockpool_proto::limits::NODE_MESSAGE_BYTES_MAX;
 use rockpool_proto::{ChangeNumber, DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
+use rockpool_relay::Claim;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -57,8 +58,10 @@ use crate::ice::IceServers;
 use crate::log_targets;
 use crate::meta::convert::id;
 use crate::meta::leases;
+use crate::meta::model::Caller;
 use crate::meta::presence::EndedPresence;
 use crate::rate_limits::RateLimits;
+use crate::relay::Relay;
 use convert::Input;
 use host::{Attachment, DeviceArrival, HostMessage};
 use join_gate::JoinGate;
@@ -91,6 +94,7 @@ struct Shared {
     database: Box<dyn Backend>,
     nodes: Arc<dyn Nodes>,
     ice: IceServers,
+    relay: OnceLock<Arc<Relay>>,
     rate_limits: RateLimits,
     me: Owner,
     started: Instant,
@@ -130,6 +134,7 @@ impl Coordinators {
                 database: Box::new(database),
                 nodes,
                 ice,
+                relay: OnceLock::new(),
                 rate_limits: RateLimits::default(),
                 me,
                 started: Instant::now(),
@@ -218,8 +223,21 @@ impl Coordinators {
     }
 
     /// Returns the STUN and TURN servers for a device, with fresh credentials.
-    pub(crate) fn ice_servers(&self, device: rockpool_proto::DeviceId) -> Vec<rockpool_proto::meta::v1::IceServer> {
-        convert::ice_servers_to_wire(self.shared.ice.for_device(self.shared.database.environment().now_us(), device))
+    pub(crate) fn ice_servers(
+        &self,
+        caller: &Caller,
+        pool: Option<PoolId>,
+    ) -> Vec<rockpool_proto::meta::v1::IceServer> {
+        let environment = self.database().environment();
+        let mut servers = self.shared.ice.for_device(environment.now_us(), caller.device);
+        let claim = Claim { session: caller.session.0, pool };
+        servers.extend(self.relay().get().and_then(|relay| relay.ice_server(claim, environment.random())));
+        convert::ice_servers_to_wire(servers)
+    }
+
+    /// Returns this node's relay, which is set at the start if the operator has switched it on.
+    pub(crate) fn relay(&self) -> &OnceLock<Arc<Relay>> {
+        &self.shared.relay
     }
 
     /// Returns this node's view of the cluster's nodes.
@@ -250,7 +268,7 @@ impl Coordinators {
         }
     }
 
-    fn stopping(&self) -> &CancellationToken {
+    pub(crate) fn stopping(&self) -> &CancellationToken {
         &self.shared.stopping
     }
 

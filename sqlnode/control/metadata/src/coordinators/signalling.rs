@@ -70,6 +70,7 @@ struct StreamDriver {
     /// The operations that the state machine requested and that are in progress: at most two at a time.
     pending: FuturesUnordered<BoxFuture<'static, Completion>>,
     presence: Option<OpenedPresence>,
+    pool: Option<PoolId>,
     hints: JoinHints,
     absence: Option<Absence>,
 }
@@ -107,6 +108,7 @@ impl StreamDriver {
             target: None,
             pending: FuturesUnordered::new(),
             presence: None,
+            pool: None,
             hints: JoinHints::default(),
             absence: None,
         }
@@ -242,7 +244,7 @@ impl StreamDriver {
                     let since_us = Some(self.coordinators.database().environment().now_us());
                     self.absence = Some(Absence { since_us, others: Vec::new(), and_more: false });
                 }
-                self.target = None;
+                (self.target, self.pool) = (None, Some(request.pool));
                 let hints = std::mem::take(&mut self.hints);
                 self.start(move |coordinators| async move {
                     Completion::Route(coordinators.open_route(&request, hints).await)
@@ -270,13 +272,13 @@ impl StreamDriver {
             }
             Output::Deliver(message) => self.deliver(message),
             Output::DeliverWelcome(message) => {
-                let ice_servers = self.coordinators.ice_servers(caller.device);
+                let ice_servers = self.coordinators.ice_servers(&caller, self.pool);
                 let welcome = convert::complete_welcome(message, self.absence.take(), ice_servers);
                 self.deliver(welcome);
             }
             Output::ReportUnsupported { position } => self.deliver(convert::unsupported_message_reply(position)),
             Output::RenewIceServers => {
-                self.deliver(convert::new_ice_servers(self.coordinators.ice_servers(caller.device)))
+                self.deliver(convert::new_ice_servers(self.coordinators.ice_servers(&caller, self.pool)))
             }
             Output::Close(reason) => {
                 match reason {

@@ -138,6 +138,10 @@ fn unknown_invite_error() -> DbError {
 
 /// Looks up an invite by its id, and verifies its secret.
 pub fn find(tx: &mut Tx<'_>, invite: &[u8; 32]) -> Result<VerifiedInvite, DbError> {
+    if super::sign_up_invites::is_ticket(invite) {
+        let text = "This invite is for creating an account, and leads to no pool. Sign up with it, then create a pool.";
+        return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
+    }
     let (mut id, mut secret) = ([0; 16], [0; 16]);
     id.copy_from_slice(&invite[..16]);
     secret.copy_from_slice(&invite[16..]);

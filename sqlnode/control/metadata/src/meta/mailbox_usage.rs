@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rockpool_proto::limits::{MAILBOXES_BYTES_DEFAULT, MAILBOXES_BYTES_PER_ACCOUNT_MAX};
+use rockpool_proto::limits::MAILBOXES_BYTES_DEFAULT;
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use tokio::sync::Mutex;
 
@@ -44,7 +44,7 @@ pub(crate) fn account_room(tx: &mut Tx<'_>, account: AccountId) -> Result<u64, D
         held +=
             sum(&tx.query("SELECT bytes FROM meta.mailbox_usage WHERE device_id = $1", &[uuid(&device.uuid(0)?)])?)?;
     }
-    Ok(MAILBOXES_BYTES_PER_ACCOUNT_MAX.saturating_sub(held))
+    Ok(super::policy::MAILBOX_BYTES.number_or_default(tx)?.saturating_sub(held))
 }
 
 fn sum(rows: &[Row]) -> Result<u64, DbError> {

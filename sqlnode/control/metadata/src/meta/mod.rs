@@ -12,6 +12,7 @@
 //!   pictures, pool_names          pictures of accounts and pools; the current names of renamed pools
 //!   reports                       abuse reports and suspensions
 //!   restrictions                  the operator's suspensions and quotas
+//!   policy, sign_up_rule, sign_up_invites    the operator's defaults, and who may create an account
 //!   unlinked_devices, secret_generations, passkeys    what a device's revocation ends or rotates
 //!   stored_messages               saved messages, notices and announcements
 //!   retractions, held_retractions deletes a retracted message's copies, at once or when a restored pool's wait ends
@@ -54,6 +55,8 @@ pub(crate) mod passkeys;
 pub(crate) mod passwords;
 pub(crate) mod pictures;
 pub mod pinned_authorities;
+#[doc(hidden)]
+pub mod policy;
 pub(crate) mod pool_changes;
 pub(crate) mod pool_names;
 pub mod pools;
@@ -74,6 +77,10 @@ pub(crate) mod secret_generations;
 pub mod secrets;
 pub(crate) mod session_tickets;
 pub mod sessions;
+#[doc(hidden)]
+pub mod sign_up_invites;
+#[doc(hidden)]
+pub mod sign_up_rule;
 pub mod stored_messages;
 pub mod sweep;
 pub(crate) mod unlinked_devices;

@@ -52,6 +52,11 @@ pub(crate) fn latest(tx: &mut Tx<'_>) -> Result<Option<Restore>, DbError> {
     row.map(|row| Ok(Restore { id: row.array(0)?, at_us: row.time_us(1)? })).transpose()
 }
 
+/// Returns the id of the latest restore, or zeros.
+pub(crate) fn latest_id(tx: &mut Tx<'_>) -> Result<[u8; 16], DbError> {
+    Ok(latest(tx)?.map_or([0; 16], |restore| restore.id))
+}
+
 #[derive(Clone, Copy)]
 pub(crate) enum Secret {
     Password = 1,

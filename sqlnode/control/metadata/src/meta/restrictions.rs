@@ -145,13 +145,20 @@ pub(crate) fn check_commit(tx: &mut Tx<'_>, pool: PoolId, commit: &Commit) -> Re
     }
 }
 
-/// Returns the limit that the operator has set, if any.
+/// Returns the limit that the operator has set for a subject, or else in the policy.
 pub(crate) fn quota(tx: &mut Tx<'_>, subject: Subject, quota: Quota) -> Result<Option<u64>, DbError> {
+    match own_quota(tx, subject, quota)? {
+        None => super::policy::Entry::default_of(quota).number(tx),
+        own => Ok(own),
+    }
+}
+
+pub(crate) fn own_quota(tx: &mut Tx<'_>, subject: Subject, quota: Quota) -> Result<Option<u64>, DbError> {
     let sql = "SELECT maximum FROM meta.quotas WHERE kind = $1 AND subject = $2 AND name = $3";
     tx.query_opt(sql, &subject.params_with([Value::text(quota.name())]))?.map(|row| row.count(0)).transpose()
 }
 
-/// Sets a limit. `None` restores the built-in one.
+/// Sets a limit. `None` restores the default.
 pub(crate) fn set_quota(tx: &mut Tx<'_>, subject: Subject, quota: Quota, limit: Option<u64>) -> Result<(), DbError> {
     let sql = "DELETE FROM meta.quotas WHERE kind = $1 AND subject = $2 AND name = $3";
     tx.execute(sql, &subject.params_with([Value::text(quota.name())]))?;

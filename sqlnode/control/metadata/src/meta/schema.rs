@@ -424,6 +424,9 @@ const MIGRATIONS: &[Migration] = &[
 /// prevent a rollback.
 const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::restrictions::TABLES,
+    super::policy::TABLES,
+    super::sign_up_rule::TABLES,
+    super::sign_up_invites::TABLES,
     super::unlinked_devices::TABLES,
     super::secret_generations::TABLES,
     super::passkeys::TABLES,
@@ -455,10 +458,12 @@ pub async fn migrate(database: &dyn Backend) -> Result<(), DbError> {
             Ok(())
         })
         .await?;
+    let mut is_new = false;
     for (index, migration) in MIGRATIONS.iter().enumerate() {
         let version = i32::try_from(index + 1).expect("the number of migrations fits an i32");
         let applied = database.transaction(|tx| apply_migration(tx, version, migration)).await?;
-        if applied {
+        is_new |= applied && index == 0;
+        if applied && !is_new {
             tracing::info!(
                 target: log_targets::SCHEMA, version, title = migration.title,
                 "the metadata tables were changed"

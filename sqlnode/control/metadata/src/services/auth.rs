@@ -20,7 +20,7 @@ use crate::meta::model::{Account, Device, DeviceKind, KeyRecord, SessionId};
 use crate::meta::passwords::ClientClass;
 use crate::meta::secrets::{Challenger, DeviceProof};
 use crate::meta::sessions::{self, RefreshOutcome, Tokens};
-use crate::meta::{accounts, invites, schema, unlinked_devices, validate};
+use crate::meta::{accounts, invites, schema, sign_up_invites, unlinked_devices, validate};
 use crate::network::Network;
 use crate::rate_limits::CallKind;
 
@@ -46,10 +46,14 @@ impl Auth for Services {
             0 => None,
             _ => Some(validate::bytes("invite", &request.invite).map_err(DbError::from)?),
         };
-        self.sign_ups().check_policy(invite.is_some()).map_err(DbError::from)?;
+        self.must_allow_sign_up(invite.is_some()).await?;
         if let Some(invite) = &invite {
             // Check the invite before hashing the password, so that a forged invite costs no hash.
-            self.database().transaction(|tx| invites::find(tx, invite).map(drop)).await?;
+            let check = |tx: &mut Tx<'_>| match sign_up_invites::is_ticket(invite) {
+                true => sign_up_invites::must_be_open(tx, invite),
+                false => invites::find(tx, invite).map(drop),
+            };
+            self.database().transaction(check).await?;
         }
         let environment = self.database().environment();
         self.sign_ups().charge_sign_up(environment.wall_time(), address).map_err(DbError::from)?;
@@ -62,7 +66,13 @@ impl Auth for Services {
             accounts::insert_account(tx, account, &login, &display_name, &password)?;
             let (device, _) = accounts::admit_device(tx, account, &claim.proof, &claim.name, claim.kind)?;
             sessions::begin_session(tx, session, account, device.id, &tokens, address)?;
-            let joined = invite.as_ref().map(|invite| pools::join_with_invite(tx, invite, account)).transpose()?;
+            let joined = match &invite {
+                Some(invite) if sign_up_invites::is_ticket(invite) => {
+                    sign_up_invites::use_once(tx, invite).map(|()| None)?
+                }
+                Some(invite) => Some(pools::join_with_invite(tx, invite, account)?),
+                None => None,
+            };
             Ok((accounts::account(tx, account)?, device, joined))
         });
         let (account, device, joined) = made.await?;

@@ -13,7 +13,7 @@ use crate::rate_limits::CallKind;
 impl Checkup for Services {
     async fn ways(&self, request: Request<wire::WaysRequest>) -> Result<Response<wire::IceServers>, Status> {
         let caller = self.authenticate(request.metadata()).await?;
-        Ok(Response::new(wire::IceServers { servers: self.coordinators().ice_servers(caller.device) }))
+        Ok(Response::new(wire::IceServers { servers: self.coordinators().ice_servers(&caller, None) }))
     }
 
     async fn carry(&self, request: Request<wire::CarryRequest>) -> Result<Response<wire::CarryReply>, Status> {

@@ -7,7 +7,7 @@ use super::Services;
 use crate::database::DbError;
 use crate::meta::pools::pool_of;
 use crate::meta::restrictions::{self, Subject};
-use crate::meta::{accounts, invites, validate};
+use crate::meta::{accounts, invites, sign_up_invites, validate};
 
 #[tonic::async_trait]
 impl InvitePreviews for Services {
@@ -17,6 +17,9 @@ impl InvitePreviews for Services {
     ) -> Result<Response<wire::InvitePreviewReply>, Status> {
         let ticket: [u8; 32] = validate::bytes("invite", &request.get_ref().invite).map_err(DbError::from)?;
         let read = self.database().transaction(|tx| {
+            if sign_up_invites::is_ticket(&ticket) {
+                return sign_up_invites::must_be_open(tx, &ticket).map(|()| wire::InvitePreviewReply::default());
+            }
             let invite = invites::find(tx, &ticket)?;
             invites::must_be_open(tx, &invite)?;
             restrictions::must_be_unrestricted(tx, Subject::Pool(invite.pool))?;

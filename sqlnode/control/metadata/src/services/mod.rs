@@ -4,6 +4,7 @@
 //!   accounts, auth, devices, pools, info    one file each: validate, one or two transactions, reply
 //!   links, recovery, passkeys, profiles     logins without a password; `passwordless` has their shared code
 //!   mailbox, push                           entries for absent devices, and Web Push to wake them
+//!   relay                                   who may use the relay; the calls for pipes and between nodes
 //!   resync                                  takes back from devices what a restore has lost
 //!   login_throttle, sign_ups                rate limits on password guesses and on new accounts
 //! ```
@@ -31,6 +32,7 @@ mod pools;
 mod profiles;
 mod push;
 mod recovery;
+mod relay;
 mod reports;
 mod resync;
 mod revocations;
@@ -42,6 +44,7 @@ use std::sync::Arc;
 use rockpool_proto::internal::meta::v1::kept_server::KeptServer;
 use rockpool_proto::internal::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::internal::meta::v1::mailbox_server::MailboxServer;
+use rockpool_proto::internal::meta::v1::relay_server::RelayServer;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::accounts_server::AccountsServer;
 use rockpool_proto::meta::v1::auth_server::AuthServer;
@@ -61,6 +64,7 @@ use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
 use rockpool_proto::meta::v1::reports_server::ReportsServer;
 use rockpool_proto::meta::v1::resync_server::ResyncServer;
 use rockpool_proto::meta::v1::revocations_server::RevocationsServer;
+use rockpool_proto::operations::v1::forwarding_server::ForwardingServer;
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
@@ -90,6 +94,7 @@ pub struct Services {
     passwordless: Arc<PasswordlessSettings>,
     pusher: Option<Arc<Pusher>>,
     mailbox_quota: Arc<ClusterQuota>,
+    sign_up_setting: Option<SignUpRule>,
 }
 
 struct Shared {
@@ -118,8 +123,8 @@ impl Services {
         let (sequencer, tickets) = (Sequencer::new(&secret), TicketCipher::new(&secret));
         let ledgers = LedgerCache::default();
         let hasher = PasswordHasher::new(&**database.environment());
-        let sign_ups = SignUps::new(sign_ups, sign_ups_per_hour);
         Ok(Self {
+            sign_up_setting: Some(sign_ups),
             passwordless: Arc::default(),
             pusher: None,
             mailbox_quota: Arc::default(),
@@ -130,7 +135,7 @@ impl Services {
                 sequencer,
                 tickets,
                 ledgers,
-                sign_ups,
+                sign_ups: SignUps::new(sign_ups_per_hour),
                 coordinators,
             }),
         })
@@ -165,6 +170,8 @@ impl Services {
             .add_service(ResyncServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PinnedAuthorityServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(RelayServer::new(this.clone()).max_decoding_message_size(relay::MESSAGE_BYTES_MAX))
+            .add_service(ForwardingServer::new(this.clone()).max_decoding_message_size(relay::MESSAGE_BYTES_MAX))
             .add_service(ClusterInfoServer::new(this).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(self.coordinators().signalling_server())
             .add_service(self.coordinators().node_server())

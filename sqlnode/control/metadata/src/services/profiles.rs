@@ -29,7 +29,7 @@ impl Profiles for Services {
         let name = validate::display_name("display name", &request.display_name)?;
         let invite = validate::bytes("invite", &request.invite)?;
         let claim = self.verify_device_claim(request.device)?;
-        self.sign_ups().check_policy(true)?;
+        self.must_allow_sign_up(true).await?;
         let environment = self.database().environment();
         self.sign_ups().charge_sign_up(environment.wall_time(), address)?;
         let guest = AccountId(environment.random());
@@ -47,7 +47,7 @@ impl Profiles for Services {
         let caller = self.authenticate_for(CallKind::Password, request.metadata()).await?;
         let login = validate::login_name(&request.get_ref().login_name)?;
         let password = validate::new_password(&request.get_ref().password)?;
-        self.sign_ups().check_policy(true)?;
+        self.must_allow_sign_up(true).await?;
         let permit = self.hasher().acquire_permit(ClientClass::Device, None).await?;
         let hash = self.hasher().hash(permit, &**self.database().environment(), &password).await?;
         self.change_profile(caller.account, |tx| guests::upgrade_to_full_account(tx, caller.account, &login, &hash))

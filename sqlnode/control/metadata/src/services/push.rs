@@ -79,11 +79,15 @@ impl Services {
         tokio::spawn(async move {
             let due = services.database().transaction(|tx| {
                 let due = push_subscriptions::take_due(tx, pool, &select)?;
-                Ok(if due.is_empty() { None } else { Some((due, load_or_create_key(tx)?)) })
+                if due.is_empty() {
+                    return Ok(None);
+                }
+                Ok(Some((due, load_or_create_key(tx)?, crate::meta::policy::PUSH_CONTACT.text(tx)?)))
             });
             match due.await {
-                Ok(Some((due, key))) => {
-                    let send = |subscription| services.send_push(&pusher.settings, &key, subscription);
+                Ok(Some((due, key, contact))) => {
+                    let contact = contact.as_deref().or(pusher.settings.contact.as_deref());
+                    let send = |subscription| services.send_push(&pusher.settings, &key, contact, subscription);
                     futures::stream::iter(due).for_each_concurrent(REQUESTS_PER_EVENT_MAX, send).await;
                 }
                 Ok(None) => {}
@@ -97,12 +101,13 @@ impl Services {
         &self,
         settings: &PushSettings,
         key: &VapidKey,
+        contact: Option<&str>,
         Subscription { device, endpoint }: Subscription,
     ) {
         // The list may have changed since the subscription, or be another node's.
         let Some(origin) = allowed_origin(&endpoint, &settings.more_origins) else { return };
         let now_us = self.database().environment().now_us();
-        let Some(authorization) = key.authorization(origin, settings.contact.as_deref(), now_us) else { return };
+        let Some(authorization) = key.authorization(origin, contact, now_us) else { return };
         // The topic makes the service replace a push that it has not delivered yet.
         let headers = [
             ("authorization", authorization),

@@ -7,17 +7,18 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rockpool_base::{Rate, RateLimiter, Time};
 
-use crate::database::{Refusal, RefusalKind};
+use super::Services;
+use crate::database::{DbError, Refusal, RefusalKind};
 use crate::meta::model::SignUpRule;
+use crate::meta::sign_up_rule;
 use crate::network::Network;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
 /// Maximum number of addresses with their own bucket.
 const TRACKED_ADDRESSES_MAX: usize = 16_384;
 
-/// Enforces a node's sign-up policy and rate limit.
+/// The rate limit on new accounts.
 pub(super) struct SignUps {
-    rule: SignUpRule,
     rate: Rate,
     /// Buckets by address. `None` is shared by unknown addresses and those beyond the tracking limit.
     made: Mutex<RateLimiter<Option<Network>>>,
@@ -25,24 +26,9 @@ pub(super) struct SignUps {
 
 impl SignUps {
     /// Creates the limiter for `per_hour` accounts per address, with a minimum of one.
-    pub(super) fn new(rule: SignUpRule, per_hour: u32) -> Self {
+    pub(super) fn new(per_hour: u32) -> Self {
         let burst = per_hour.max(1);
-        Self { rule, rate: Rate::one_per(burst.into(), HOUR / burst), made: Mutex::default() }
-    }
-
-    /// Refuses a sign-up that the node's policy forbids. The invite itself is validated when its pool is joined.
-    pub(super) fn check_policy(&self, is_invited: bool) -> Result<(), Refusal> {
-        let text = match self.rule {
-            SignUpRule::Open => return Ok(()),
-            SignUpRule::Invited if is_invited => return Ok(()),
-            SignUpRule::Invited => {
-                "New accounts need an invite here. Ask somebody who is in a pool of this cluster for one, and sign up with it."
-            }
-            SignUpRule::Closed => {
-                "No new accounts are made here. Ask whoever runs this cluster. With an account that exists you can log in."
-            }
-        };
-        Err(Refusal::new(RefusalKind::Forbidden, text))
+        Self { rate: Rate::one_per(burst.into(), HOUR / burst), made: Mutex::default() }
     }
 
     /// Charges one sign-up to an address's bucket. The refusal says when to retry.
@@ -60,6 +46,34 @@ impl SignUps {
     }
 }
 
+impl Services {
+    /// Sets this node's own rule for sign-ups. `None` leaves it to the cluster.
+    #[doc(hidden)]
+    pub fn with_sign_up_setting(self, sign_up_setting: Option<SignUpRule>) -> Self {
+        Self { sign_up_setting, ..self }
+    }
+
+    pub(super) async fn must_allow_sign_up(&self, is_invited: bool) -> Result<(), DbError> {
+        let rule = self.database().transaction(|tx| sign_up_rule::in_force(tx, self.sign_up_setting)).await?;
+        Ok(check_rule(rule, is_invited)?)
+    }
+}
+
+/// Refuses a sign-up that the rule forbids. The invite itself is validated when it is used.
+fn check_rule(rule: SignUpRule, is_invited: bool) -> Result<(), Refusal> {
+    let text = match rule {
+        SignUpRule::Open => return Ok(()),
+        SignUpRule::Invited if is_invited => return Ok(()),
+        SignUpRule::Invited => {
+            "New accounts need an invite here. Ask somebody who is in a pool of this cluster for one, and sign up with it."
+        }
+        SignUpRule::Closed => {
+            "No new accounts are made here. Ask whoever runs this cluster. With an account that exists you can log in."
+        }
+    };
+    Err(Refusal::new(RefusalKind::Forbidden, text))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,7 +84,7 @@ mod tests {
 
     #[test]
     fn address_gets_burst_then_hourly_sign_up_rate() {
-        let sign_ups = SignUps::new(SignUpRule::Open, 4);
+        let sign_ups = SignUps::new(4);
         for _ in 0..4 {
             sign_ups.charge_sign_up(Time(0), address(1)).unwrap();
         }
@@ -82,7 +96,7 @@ mod tests {
 
     #[test]
     fn addresses_beyond_tracking_limit_share_one_bucket() {
-        let sign_ups = SignUps::new(SignUpRule::Open, 1);
+        let sign_ups = SignUps::new(1);
         for number in 0..TRACKED_ADDRESSES_MAX as u32 {
             sign_ups.charge_sign_up(Time(0), address(number)).unwrap();
         }
@@ -92,7 +106,7 @@ mod tests {
 
     #[test]
     fn sign_up_policy_rejects_uninvited_or_all_clients() {
-        let admits = |rule, is_invited| SignUps::new(rule, 1).check_policy(is_invited).is_ok();
+        let admits = |rule, is_invited| check_rule(rule, is_invited).is_ok();
         assert!(admits(SignUpRule::Open, false) && admits(SignUpRule::Invited, true));
         assert!(!admits(SignUpRule::Invited, false) && !admits(SignUpRule::Closed, true));
     }

@@ -1,6 +1,7 @@
 //! The console's JSON API. The login ticket is sent in `Authorization`, never in a cookie, which browsers would send to
 //! every port of the host and attach to requests from other sites.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -26,7 +27,7 @@ use super::login::{AccessKind, Operator};
 use super::statements::sum_statements;
 use super::statistics::Replies;
 use super::tables::estimate_table_sizes;
-use super::{Console, LIST_ROWS_MAX};
+use super::{Console, LIST_ROWS_MAX, user_access};
 use crate::administration::Actor;
 
 /// Maximum size of a request body: enough for the longest password with every byte escaped.
@@ -72,6 +73,8 @@ impl Console {
             .route("/api/sessions/{pid}", delete(end_session))
             .route("/api/administration/{kind}", get(list_accounts_or_pools))
             .route("/api/administration/{kind}/{subject}", get(show_account_or_pool).post(change_account_or_pool))
+            .route("/api/policy", get(show_policy).post(change_policy))
+            .route("/api/invites", post(create_invite))
             .route("/api/tokens", post(create_join_token))
             .route("/api/members/{node}", delete(remove_node))
             .route_layer(from_fn_with_state(Arc::clone(&self), authenticate))
@@ -139,9 +142,10 @@ async fn serve_static_file(uri: Uri, headers: HeaderMap) -> Response {
 }
 
 #[derive(Deserialize)]
-struct Login {
-    role: String,
-    password: String,
+#[serde(untagged)]
+enum Login {
+    Password { role: String, password: String },
+    Link { code: String },
 }
 
 async fn log_in(
@@ -149,7 +153,12 @@ async fn log_in(
     Extension(client): Extension<HttpClient>,
     Json(login): Json<Login>,
 ) -> ApiResult {
-    let ticket = console.logins.log_in(&console.node, client.from, &login.role, login.password.into()).await?;
+    let ticket = match login {
+        Login::Password { role, password } => {
+            console.logins.log_in(&console.node, client.from, &role, password.into()).await?
+        }
+        Login::Link { code } => console.logins.log_in_by_link(&console.node, client.from, &code).await?,
+    };
     client.slot.mark_authenticated();
     Ok(Json(json!({ "ticket": ticket })))
 }
@@ -160,7 +169,8 @@ async fn log_out(State(console): Shared, headers: HeaderMap) -> Json<Value> {
 }
 
 async fn get_overview(State(console): Shared, Extension(operator): Extension<Operator>) -> Json<Value> {
-    let (snapshot, metric_values) = console.refresh_gauges().await;
+    let ((snapshot, metric_values), user_access) =
+        tokio::join!(console.refresh_gauges(), user_access::describe(&console.node.hosting));
     let cluster = operator.superuser.then(|| {
         let members: Vec<_> = snapshot.status.nodes.iter().map(member_json).collect();
         let backup_schedule = match &snapshot.backup_schedule {
@@ -174,7 +184,8 @@ async fn get_overview(State(console): Shared, Extension(operator): Extension<Ope
             "figures": metric_values,
             "backup_schedule": backup_schedule,
             "external_store": console.node.database.external().map(|store| store.url().to_string()),
-            "user_access": console.node.user_access.to_json(&console.node.members),
+            "user_access": user_access,
+            "data_folder": console.folder,
         })
     });
     Json(json!({
@@ -317,6 +328,19 @@ async fn change_account_or_pool(
 ) -> ApiResult {
     let actor = Actor { name: operator.role, source: client.from.to_string() };
     Ok(Json(administration::change(&console.node.administration, actor, subject, action).await?))
+}
+
+async fn show_policy(State(console): Shared, Extension(operator): Extension<Operator>) -> ApiResult {
+    operator.must_be_superuser()?;
+    Ok(Json(user_access::change_policy(&console.node.hosting, BTreeMap::new()).await?))
+}
+
+async fn change_policy(State(console): Shared, Json(changes): Json<BTreeMap<String, Option<String>>>) -> ApiResult {
+    Ok(Json(user_access::change_policy(&console.node.hosting, changes).await?))
+}
+
+async fn create_invite(State(console): Shared) -> ApiResult {
+    Ok(Json(user_access::create_invite(&console.node.hosting).await?))
 }
 
 async fn create_join_token(State(console): Shared, Extension(operator): Extension<Operator>) -> ApiResult {

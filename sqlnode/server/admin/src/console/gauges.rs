@@ -33,11 +33,21 @@ pub(super) fn collect_gauges(
         .chain(resource_gauges(snapshot))
         .chain(session_gauges(node))
         .chain(clock_gauges(node))
+        .chain(relay_gauges(node))
         .chain(prepared_gauges(node))
         .chain(lock_gauges(snapshot, node.now_us()));
     // A stateless node knows nothing of its database's backups, and must not report that there are none.
     let backups = node.database.external().is_none().then(|| backup_gauges(snapshot, node.now_us()));
     all.chain(backups.into_iter().flatten()).chain(counts).collect()
+}
+
+fn relay_gauges(node: &DataSources) -> [GaugeSample; 3] {
+    let usage = node.hosting.reach.relay.get().map(|relay| relay.usage()).unwrap_or_default();
+    [
+        GaugeSample::unlabelled("relay_allocations", "TURN allocations at this node", Some(usage.allocations as f64)),
+        GaugeSample::unlabelled("relay_pipes", "Devices' ends of pipes at this node", Some(usage.pipes as f64)),
+        GaugeSample::unlabelled("relay_bytes", "What this node has relayed since its start", Some(usage.bytes as f64)),
+    ]
 }
 
 fn micros_to_seconds(us: i64) -> f64 {

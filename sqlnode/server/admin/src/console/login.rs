@@ -114,10 +114,27 @@ impl Logins {
         }
         attempt.mark_succeeded();
         let (proof, _) = role_state.ok_or_else(|| Status::permission_denied("this role's CONNECTION LIMIT is 0"))?;
+        Ok(self.issue_ticket(node, from, role, proof))
+    }
+
+    /// Logs in as root with the code of a one-time link, which only the holder of a node's key can make.
+    pub(super) async fn log_in_by_link(&self, node: &DataSources, from: IpAddr, code: &str) -> Result<String, Status> {
+        if !node.hosting.console_codes.redeem(code) {
+            return Err(Status::unauthenticated(
+                "this link is used or has expired; `rockpool-node console` prints a new one",
+            ));
+        }
+        let state = current_role_state(node, roles::ROOT, AccessKind::Read).await?;
+        let (proof, _) =
+            state.ok_or_else(|| Status::permission_denied("root may not log in; see `rockpool-node recover-root`"))?;
+        Ok(self.issue_ticket(node, from, roles::ROOT, proof))
+    }
+
+    fn issue_ticket(&self, node: &DataSources, from: IpAddr, role: &str, proof: Credentials) -> String {
         let ticket = hex::encode(node.database.environment().random::<32>());
         self.tickets.lock().issue(node.now_us(), &ticket, role, proof);
         tracing::info!(target: log_target!(), role, %from, "a role logged in at the console");
-        Ok(ticket)
+        ticket
     }
 
     async fn verify_password(&self, verifier: Verifier, password: Zeroizing<String>) -> Result<bool, Status> {
@@ -146,10 +163,7 @@ impl Logins {
     ) -> Result<Operator, Status> {
         let shown = self.tickets.lock().validate(node.now_us(), ticket);
         let (role, proved) = shown.ok_or_else(|| Status::unauthenticated("your login has ended; log in again"))?;
-        let state = match node.database.external() {
-            Some(store) => store.report(|tx| query_role_state(tx, &role)).await?,
-            None => role_state(&node.database, &mut begin_read_view(&node.database, purpose).await?, &role)?,
-        };
+        let state = current_role_state(node, &role, purpose).await?;
         let Some((_, superuser)) = state.filter(|(now, _)| *now == proved) else {
             self.log_out(ticket);
             return Err(Status::unauthenticated("your role or its password was changed; log in again"));
@@ -160,6 +174,17 @@ impl Logins {
     pub(super) fn log_out(&self, ticket: &str) {
         self.tickets.lock().revoke(ticket);
     }
+}
+
+async fn current_role_state(
+    node: &DataSources,
+    role: &str,
+    purpose: AccessKind,
+) -> Result<Option<(Credentials, bool)>, Status> {
+    Ok(match node.database.external() {
+        Some(store) => store.report(|tx| query_role_state(tx, role)).await?,
+        None => role_state(&node.database, &mut begin_read_view(&node.database, purpose).await?, role)?,
+    })
 }
 
 /// Opens an up-to-date read view. Without a majority, read-only requests fall back to the local replica.

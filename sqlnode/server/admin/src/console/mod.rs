@@ -46,8 +46,8 @@ use rockpool_pgwire::pg::PgServer;
 use tokio_util::sync::CancellationToken;
 
 use crate::administration::AdministrationService;
+use crate::hosting::HostingService;
 pub use statistics::StatisticsService;
-pub use user_access::UserAccess;
 
 /// Maximum rows of a list sent to the page.
 const LIST_ROWS_MAX: usize = 500;
@@ -67,7 +67,7 @@ pub struct DataSources {
     pub metrics: Arc<Metrics>,
     pub members: Arc<MemberTable>,
     pub statistics: StatisticsService,
-    pub user_access: UserAccess,
+    pub hosting: HostingService,
 }
 
 impl DataSources {
@@ -78,6 +78,8 @@ impl DataSources {
 
 pub struct Console {
     node: DataSources,
+    /// The data folder, for the commands that the page shows.
+    folder: String,
     logins: login::Logins,
     snapshots: snapshot::SnapshotCache,
     usage_counts: Mutex<Option<usage::UsageCounts>>,
@@ -92,6 +94,7 @@ impl Console {
         let history = Arc::new(History::open(&folder.join("history")));
         Arc::new(Console {
             node,
+            folder: std::path::absolute(folder).as_deref().unwrap_or(folder).display().to_string(),
             logins: Default::default(),
             snapshots: Default::default(),
             usage_counts: Mutex::default(),

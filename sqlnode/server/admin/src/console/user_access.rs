@@ -1,25 +1,46 @@
-//! What users need to reach this node and each other.
+//! The console's requests about how users reach this node, and who may sign up.
 
-use rockpool_cluster::cluster::MemberTable;
-use rockpool_cluster::identity::Fingerprint;
+use std::collections::BTreeMap;
+
 use rockpool_metadata::ice::is_relay;
+use rockpool_proto::operations::v1::PolicyChange;
 use serde_json::{Value, json};
+use tonic::Status;
 
-pub struct UserAccess {
-    pub web_url: Option<String>,
-    /// The URLs of the STUN and TURN servers that this node announces to devices.
-    pub ice_servers: Vec<String>,
+use crate::hosting::{HostingService, qr_modules};
+
+const INVITE_SECONDS: u64 = 7 * 86_400;
+
+pub(super) async fn describe(hosting: &HostingService) -> Value {
+    let overview = hosting.describe().await;
+    let certificate = overview
+        .certificate
+        .map(|it| json!({ "source": it.source, "expires_at_s": it.expires_at_s, "problem": it.problem }));
+    json!({
+        "address": overview.device_address,
+        "web_url": hosting.reach.web_url,
+        "stun": overview.ice_servers.iter().any(|url| !is_relay(url)),
+        "turn": overview.ice_servers.iter().any(|url| is_relay(url)),
+        "relays": overview.relays,
+        "certificate": certificate,
+        "sign_ups": overview.sign_ups,
+        "is_public": overview.is_public,
+    })
 }
 
-impl UserAccess {
-    /// The address is built on each call, because a CA rotation changes its fingerprint.
-    pub(super) fn to_json(&self, members: &MemberTable) -> Value {
-        let fingerprint = Fingerprint::of(&members.tls().authority);
-        json!({
-            "address": format!("rockpool://{}/#{fingerprint}", members.own().grpc),
-            "web_url": self.web_url,
-            "stun": self.ice_servers.iter().any(|url| !is_relay(url)),
-            "turn": self.ice_servers.iter().any(|url| is_relay(url)),
-        })
-    }
+/// Sets entries by name, with `None` for the default, and returns the whole policy.
+pub(super) async fn change_policy(
+    hosting: &HostingService,
+    changes: BTreeMap<String, Option<String>>,
+) -> Result<Value, Status> {
+    let changes = Vec::from_iter(changes.into_iter().map(|(name, value)| PolicyChange { name, value }));
+    let values = hosting.apply_policy(&changes).await?.into_iter();
+    Ok(values
+        .map(|it| json!({ "name": it.name, "value": it.value, "is_default": it.is_default, "meaning": it.meaning }))
+        .collect())
+}
+
+pub(super) async fn create_invite(hosting: &HostingService) -> Result<Value, Status> {
+    let invite = hosting.create_invite(1, INVITE_SECONDS).await?;
+    Ok(json!({ "link": invite.link, "expires_at_us": invite.expires_at_us, "qr": qr_modules(&invite.link) }))
 }

@@ -46,7 +46,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// Pause after `accept` fails.
-const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long to wait for an evicted connection to close. It is signalled immediately and does no further work.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The least average time between evictions, so that pending clients have time to send a request.
@@ -169,6 +169,11 @@ impl AdmissionControl {
         (ConnectionSlot { admission: Arc::clone(self), id, network, is_trusted, signals, cpu }, victim)
     }
 
+    /// Registers a connection from the local socket.
+    pub(crate) fn register_local(self: &Arc<Self>) -> ConnectionSlot {
+        self.register_connection(std::net::Ipv4Addr::LOCALHOST.into()).0
+    }
+
     /// Registers a connection without a socket, for tests.
     #[cfg(test)]
     pub(crate) fn slot_for_test(self: &Arc<Self>, from: IpAddr) -> ConnectionSlot {
@@ -237,6 +242,11 @@ impl ConnectionSlot {
     /// Admits the connection when it makes a request, or fails if the listener is full.
     pub(crate) fn admit(&self) -> Result<(), ListenerFull> {
         self.admission.policy.lock().admit(Instant::now(), self.id)
+    }
+
+    /// Counts a reverse proxy's connection towards the client for which it makes a request.
+    pub(crate) fn reassign(&self, client: IpAddr) {
+        self.admission.policy.lock().reassign(self.id, Network::of(client));
     }
 
     /// Admits the connection only if fewer than `limit` are admitted, so that it evicts none.

@@ -154,6 +154,19 @@ impl AdmissionPolicy {
         Ok(())
     }
 
+    /// Counts a proxy's connection towards the client of its latest request, which must be admitted anew.
+    pub(super) fn reassign(&mut self, id: ConnectionId, network: Network) {
+        let is_idle = |state: &State| matches!(state, State::Pending | State::Admitted { responses: 0, .. });
+        let Some(entry) = self.connections.get(&id).filter(|it| it.network != network && is_idle(&it.state)) else {
+            return;
+        };
+        let signals = entry.signals.clone();
+        self.remove(id);
+        let (now, is_trusted) = (self.next_sequence_number(), self.is_trusted(network));
+        self.pending.insert(now, network, is_trusted, id);
+        self.connections.insert(id, ConnectionEntry { network, state: State::Pending, signals });
+    }
+
     pub(super) fn reach_login_step(&mut self, id: ConnectionId, step: u8) {
         let now = self.next_sequence_number();
         if let Some(entry) = self.connections.get(&id) {
@@ -183,7 +196,9 @@ impl AdmissionPolicy {
         else {
             return;
         };
-        *responses -= 1;
+        // A response that began while the connection was being reassigned was not counted.
+        let Some(left) = responses.checked_sub(1) else { return };
+        *responses = left;
         if *responses == 0 {
             (*since, *grace_until) = (tick, Some(now + EVICTION_GRACE_PERIOD));
             let network = *network;

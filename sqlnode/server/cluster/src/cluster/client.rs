@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use hyper_util::rt::TokioIo;
 use rockpool_os::Connector;
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::admin_client::AdminClient;
@@ -16,8 +17,8 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity
 use tonic::{Code, Status};
 
 use super::convert::{Addresses, JoinResult, MemberList, NodeReport, StatusReport, versions_to_wire};
-use super::trust;
 use super::upgrade::Upgrade;
+use super::{local_socket, trust};
 use crate::error::StartError;
 use crate::identity::{Authority, ClusterId, INTERNAL_NAME, JoinToken, Keyring, NodeKey, NodeTls};
 
@@ -28,6 +29,8 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for a node's status report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The HTTP/2 window of a connection between nodes. Only streams are limited, so that a stalled pipe blocks no other call.
+pub(crate) const NODE_CONNECTION_WINDOW_BYTES: u32 = i32::MAX as u32;
 /// The error message for a node that was removed from the cluster but is still a Raft voter.
 pub const REMOVED_BUT_VOTING: &str = "this node was removed, but votes until the others take it out of the Raft group";
 
@@ -48,7 +51,7 @@ fn endpoint(address: &str, tls: ClientTlsConfig) -> Result<Endpoint, StartError>
         // The kernel of a frozen node still completes the TCP handshake, so TLS needs its own timeout.
         .tls_config(tls.domain_name(INTERNAL_NAME).timeout(HANDSHAKE_TIMEOUT))
         .map_err(|error| StartError::Tls(error.to_string()))
-        .map(|endpoint| endpoint.timeout(CALL_TIMEOUT))
+        .map(|endpoint| endpoint.timeout(CALL_TIMEOUT).initial_connection_window_size(NODE_CONNECTION_WINDOW_BYTES))
 }
 
 /// Returns the root cause of a failed call: the last error in the source chain. Earlier ones only name transport
@@ -93,9 +96,14 @@ impl NodeClient {
         let config = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(tls.trusted_pem()))
             .identity(TlsIdentity::from_pem(tls.chain_pem(), tls.key_pem().as_bytes()));
+        let (caller, target) = (NodeTls::node_of(&tls.certificate), address.to_owned());
+        let connector = tower::service_fn(move |_| {
+            let target = target.clone();
+            async move { local_socket::connect(caller, &target, CONNECTOR.0).await.map(TokioIo::new) }
+        });
         Ok(NodeClient {
             address: address.to_owned(),
-            channel: endpoint(address, config)?.connect_with_connector_lazy(CONNECTOR),
+            channel: endpoint(address, config)?.connect_with_connector_lazy(connector),
         })
     }
 

@@ -17,6 +17,7 @@ mod audited_call;
 mod ca_row;
 mod client;
 mod convert;
+pub(crate) mod local_socket;
 mod members;
 mod service;
 mod summary;
@@ -27,6 +28,7 @@ mod upgrade;
 pub use audit::{AUDIT_RECORDS_MAX, AuditService};
 pub use audited_call::AuditedCall;
 pub use ca_row::{read_ca_state, write_ca_state};
+pub(crate) use client::NODE_CONNECTION_WINDOW_BYTES;
 pub use client::{NodeClient, join};
 pub use client::{REMOVED_BUT_VOTING, describe_anonymously, join_with_keyring, root_cause};
 pub use convert::{

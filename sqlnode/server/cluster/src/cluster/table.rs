@@ -35,6 +35,8 @@ pub struct MemberTable {
     announced: Mutex<BTreeMap<NodeId, String>>,
     /// Former members. Their certificates never expire, so they are rejected by id.
     former: RwLock<BTreeSet<NodeId>>,
+    /// Where devices reach those members that have said so. They reach the others at their gRPC addresses.
+    device_addresses: Mutex<BTreeMap<NodeId, String>>,
     /// One client per node, created on first use.
     clients: Mutex<HashMap<NodeId, (String, NodeClient)>>,
 }
@@ -64,6 +66,7 @@ impl MemberTable {
             revision: Mutex::default(),
             announced: Mutex::default(),
             former: RwLock::default(),
+            device_addresses: Mutex::default(),
             clients: Mutex::default(),
         })
     }
@@ -152,6 +155,17 @@ impl MemberTable {
         &self.own
     }
 
+    /// Returns the `HOST:PORT` at which native devices reach a member.
+    #[doc(hidden)]
+    pub fn device_address(&self, member: &Addresses) -> String {
+        self.device_addresses.lock().get(&member.node_id).unwrap_or(&member.grpc).clone()
+    }
+
+    #[doc(hidden)]
+    pub fn set_device_address(&self, node: NodeId, address: String) {
+        self.device_addresses.lock().insert(node, address);
+    }
+
     /// Returns the gRPC address of each Raft peer, for the engine.
     pub fn engine_peers(&self) -> BTreeMap<NodeId, String> {
         let announced = self.announced.lock();
@@ -211,15 +225,15 @@ impl Nodes for MemberTable {
     }
 
     fn addresses(&self) -> Vec<String> {
-        let members = self.all();
-        let others = members.iter().filter(|member| member.node_id != self.identity.node_id);
-        std::iter::once(self.own.grpc.clone()).chain(others.map(|member| member.grpc.clone())).collect()
+        let others = self.other_members().into_iter().map(|(_, address)| address);
+        std::iter::once(self.device_address(&self.own)).chain(others).collect()
     }
 
+    /// Leaves out members under this node's own name, since a device cannot choose among those.
     fn other_members(&self) -> Vec<(NodeId, String)> {
-        let members = self.all();
-        let others = members.iter().filter(|member| member.node_id != self.identity.node_id);
-        others.map(|member| (member.node_id, member.grpc.clone())).collect()
+        let (members, own) = (self.all(), self.device_address(&self.own));
+        let all = members.iter().map(|member| (member.node_id, self.device_address(member)));
+        all.filter(|(node, address)| *node != self.identity.node_id && *address != own).collect()
     }
 
     fn cluster_id(&self) -> [u8; 16] {

@@ -7,19 +7,19 @@ use rockpool_text::{decode, numbered_lines, read_file, trim};
 use toml::de::{DeTable, DeValue};
 use zeroize::Zeroizing;
 
-use super::Setting;
+use super::NodeSetting;
 use super::settings::closest_setting;
 use crate::error::{ConfigError, Origin};
 
 /// One setting read from the configuration file, with its location.
 pub(super) struct FileSetting {
-    pub(super) setting: &'static Setting,
+    pub(super) setting: &'static NodeSetting,
     pub(super) value: String,
     pub(super) origin: Origin,
 }
 
 /// Reads a text file in any Unicode encoding, with line feeds between its trimmed lines.
-fn read_text_file(path: &Path) -> io::Result<Zeroizing<String>> {
+pub fn read_text_file(path: &Path) -> io::Result<Zeroizing<String>> {
     let text =
         decode(&read_file(path)?).ok_or_else(|| io::Error::other("it is not UTF-8 or UTF-16; save it as UTF-8"))?;
     Ok(Zeroizing::new(Vec::from_iter(numbered_lines(&text).map(|(_, line)| trim(line))).join("\n")))
@@ -39,7 +39,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<FileSetting>, ConfigError> {
     for (key, value) in table.get_ref() {
         let origin = origin_at(key.span().start);
         let name: &str = key.get_ref();
-        let Some(setting) = Setting::named(name) else {
+        let Some(setting) = NodeSetting::named(name) else {
             return Err(ConfigError::UnknownKey { origin, key: name.to_owned(), hint: closest_setting(name) });
         };
         let value = match value.get_ref() {
@@ -55,6 +55,11 @@ pub(super) fn read(path: &Path) -> Result<Vec<FileSetting>, ConfigError> {
         written.push(FileSetting { setting, value, origin });
     }
     Ok(written)
+}
+
+/// Returns the keys and values in a configuration file.
+pub fn settings_in(path: &Path) -> Result<Vec<(&'static str, String)>, ConfigError> {
+    Ok(read(path)?.into_iter().map(|line| (line.setting.key, line.value)).collect())
 }
 
 /// Returns the data folder that a configuration file names, if it names one.
@@ -76,7 +81,7 @@ pub(super) fn address_settings_text(flags: &[(&'static str, String)]) -> Option<
     let lasting =
         flags.iter().filter(|(key, value)| (ADDRESS_SETTINGS.contains(key) && lasts(*key, value)) || of_web(key));
     let written = |key: &str, value: &str| match std::path::absolute(value) {
-        Ok(path) if Setting::named(key).is_some_and(|it| it.value_name == "FILE") => path.display().to_string(),
+        Ok(path) if NodeSetting::named(key).is_some_and(|it| it.value_name == "FILE") => path.display().to_string(),
         _ => value.to_owned(),
     };
     let lines: String =

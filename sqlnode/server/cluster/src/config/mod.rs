@@ -1,6 +1,6 @@
 //! Node configuration: sources, precedence and validation.
 //!
-//! One table ([`settings::SETTINGS`]) holds every setting with its name, help and parser. The flag
+//! One table ([`NodeSetting::all`]) holds every setting with its name, help and parser. The flag
 //! `--pg-connections-max`, the variable `ROCKPOOL_PG_CONNECTIONS_MAX` and the line `pg_connections_max = 64` all derive
 //! from one row. Secrets have no flag, because every process on a host can read the arguments of all others. `--token`
 //! is the exception, and prints a warning.
@@ -13,7 +13,9 @@
 //!
 //! Invalid settings are rejected before anything is opened, with their location: `node.toml, line 3: ...`.
 
+mod access;
 mod file;
+mod node;
 mod remembered;
 mod settings;
 mod store;
@@ -24,12 +26,14 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use file::data_folder_in;
+pub use access::AccessConfig;
+pub use file::{data_folder_in, read_text_file, settings_in};
+pub use node::{NodeConfig, NodeSetting};
 pub use remembered::{Sources, StartConfig};
 pub use settings::log_filter;
 pub use settings::{SETTINGS, Setting};
 pub use token::TokenSource;
-pub use web::{DEFAULT_WEB_ADDRESS, WebAddress, WebConfig, WebUrl};
+pub use web::{DEFAULT_WEB_ADDRESS, WebAddress, WebConfig, WebUrl, join_port};
 
 use rockpool_database::database::StoreConfig;
 use rockpool_metadata::ice::{TurnSecret, is_relay};
@@ -159,39 +163,7 @@ impl Config {
         environment: impl Fn(&str) -> Option<String>,
         file: Option<&Path>,
     ) -> Result<Config, ConfigError> {
-        // Locate the default configuration file from flags and environment alone, since they determine the data folder.
-        // Don't validate the settings until the file has been applied.
-        let default_file = Config::default().with_overrides(flags, &environment)?.default_file();
-        let file = file.or(Some(&*default_file).filter(|default_file| default_file.is_file()));
-        let written = file.map(file::read).transpose()?.unwrap_or_default();
-        let config = Config::default().with_file(&written)?.with_overrides(flags, &environment)?;
-        config.validate()?;
-        Ok(config)
-    }
-
-    fn with_file<'a>(mut self, lines: impl IntoIterator<Item = &'a file::FileSetting>) -> Result<Config, ConfigError> {
-        for line in lines {
-            self.apply_setting(line.setting, &line.value, line.origin.clone())?;
-        }
-        Ok(self)
-    }
-
-    /// Overrides these settings with `environment` and then `flags`.
-    fn with_overrides(
-        mut self,
-        flags: &[(&'static str, String)],
-        environment: &impl Fn(&str) -> Option<String>,
-    ) -> Result<Config, ConfigError> {
-        for setting in SETTINGS {
-            if let Some(value) = environment(&setting.variable()) {
-                self.apply_setting(setting, &value, Origin::Environment(setting.variable()))?;
-            }
-        }
-        for (key, value) in flags {
-            let setting = Setting::named(key).expect("flags are made from the table of settings");
-            self.apply_setting(setting, value, Origin::Flag(setting.flag()))?;
-        }
-        Ok(self)
+        NodeConfig::gather(flags, environment, file).map(|config| config.released)
     }
 
     /// Returns the path of the default configuration file, in the data folder.
@@ -209,8 +181,59 @@ impl Config {
         }
     }
 
-    fn apply_setting(&mut self, setting: &'static Setting, value: &str, origin: Origin) -> Result<(), ConfigError> {
-        (setting.set)(self, value).map_err(|reason| ConfigError::BadValue {
+    /// Returns the host that is advertised to devices and other nodes.
+    pub fn advertised_host(&self) -> String {
+        self.advertise.clone().unwrap_or_else(|| self.grpc.ip().to_string())
+    }
+}
+
+impl NodeConfig {
+    /// Like [`Config::gather`].
+    pub fn gather(
+        flags: &[(&'static str, String)],
+        environment: impl Fn(&str) -> Option<String>,
+        file: Option<&Path>,
+    ) -> Result<NodeConfig, ConfigError> {
+        // Locate the default configuration file from flags and environment alone, since they determine the data folder.
+        // Don't validate the settings until the file has been applied.
+        let default_file = NodeConfig::default().with_overrides(flags, &environment)?.default_file();
+        let file = file.or(Some(&*default_file).filter(|default_file| default_file.is_file()));
+        let written = file.map(file::read).transpose()?.unwrap_or_default();
+        let config = NodeConfig::default().with_file(&written)?.with_overrides(flags, &environment)?;
+        config.validate()?;
+        Ok(config)
+    }
+
+    fn with_file<'a>(
+        mut self,
+        lines: impl IntoIterator<Item = &'a file::FileSetting>,
+    ) -> Result<NodeConfig, ConfigError> {
+        for line in lines {
+            self.apply_setting(line.setting, &line.value, line.origin.clone())?;
+        }
+        Ok(self)
+    }
+
+    /// Overrides these settings with `environment` and then `flags`.
+    fn with_overrides(
+        mut self,
+        flags: &[(&'static str, String)],
+        environment: &impl Fn(&str) -> Option<String>,
+    ) -> Result<NodeConfig, ConfigError> {
+        for setting in NodeSetting::all() {
+            if let Some(value) = environment(&setting.variable()) {
+                self.apply_setting(setting, &value, Origin::Environment(setting.variable()))?;
+            }
+        }
+        for (key, value) in flags {
+            let setting = NodeSetting::named(key).expect("flags are made from the table of settings");
+            self.apply_setting(setting, value, Origin::Flag(setting.flag()))?;
+        }
+        Ok(self)
+    }
+
+    fn apply_setting(&mut self, setting: &'static NodeSetting, value: &str, origin: Origin) -> Result<(), ConfigError> {
+        setting.set(self, value).map_err(|reason| ConfigError::BadValue {
             origin,
             key: setting.key,
             // A refused URL of a database may hold its password.
@@ -251,7 +274,7 @@ impl Config {
                 "listening on every address needs --advertise HOST: the name or address under which others reach this node",
             );
         }
-        self.web.validate().or_else(refuse)?;
+        self.web.validate(&self.access).or_else(refuse)?;
         let mut listeners = vec![("grpc", self.grpc), ("pg", self.pg), ("http", self.http)];
         if let WebAddress::At(address) = self.web.address {
             listeners.push(("web", address));
@@ -264,11 +287,6 @@ impl Config {
             }
         }
         Ok(())
-    }
-
-    /// Returns the host that is advertised to devices and other nodes.
-    pub fn advertised_host(&self) -> String {
-        self.advertise.clone().unwrap_or_else(|| self.grpc.ip().to_string())
     }
 }
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Config, SETTINGS, Setting, file};
+use super::{NodeConfig, NodeSetting, file};
 use crate::error::{ConfigError, Origin, StartError};
 use crate::identity::{read_small_file, write_atomically};
 
@@ -34,7 +34,7 @@ pub struct Sources<'a> {
 
 /// The settings of a start, including those remembered from earlier ones.
 pub struct StartConfig {
-    pub config: Config,
+    pub config: NodeConfig,
     /// Lines that tell the operator what was taken over from earlier starts, and what will not be.
     pub notices: Vec<String>,
     path: PathBuf,
@@ -61,7 +61,8 @@ struct Entry {
 impl StartConfig {
     pub fn load(sources: &Sources<'_>) -> Result<StartConfig, StartError> {
         let given_file = sources.file.map(file::read).transpose()?;
-        let located = Config::default().with_file(given_file.iter().flatten().filter(|it| it.setting.key == "data"))?;
+        let located =
+            NodeConfig::default().with_file(given_file.iter().flatten().filter(|it| it.setting.key == "data"))?;
         let located = located.with_overrides(sources.flags, &sources.environment)?;
         let path = located.data.join(FILE_NAME);
         let stored = if sources.forget.iter().any(|name| name == "all") { None } else { Remembered::read(&path)? };
@@ -85,9 +86,10 @@ impl StartConfig {
         next.settings.retain(|key, entry| entry.overrides == in_file(key));
 
         let given = sources.given();
-        let mut config = Config::default().with_file(&written)?;
+        let mut config = NodeConfig::default().with_file(&written)?;
         // Settings of a later release are skipped but kept.
-        for (setting, entry) in next.settings.iter().filter_map(|(key, entry)| Some((Setting::named(key)?, entry))) {
+        for (setting, entry) in next.settings.iter().filter_map(|(key, entry)| Some((NodeSetting::named(key)?, entry)))
+        {
             if !given.contains_key(setting.key) {
                 reused.push(format!("{} {}", setting.flag(), entry.value));
                 let applied = config.apply_setting(setting, &entry.value, Origin::Flag(setting.flag()));
@@ -97,7 +99,7 @@ impl StartConfig {
         let mut config = config.with_overrides(sources.flags, &sources.environment)?;
         if sources.file.is_none() && next.config.is_some() {
             // The remembered file may name the folder's former place.
-            config.data = located.data;
+            config.data = located.released.data;
         }
         config.validate().map_err(|error| with_forget_advice(error, &reused))?;
 
@@ -106,7 +108,7 @@ impl StartConfig {
             notices.push(format!("remembered from earlier starts: {} (--forget NAME drops one)", reused.join(" ")));
         }
         for (key, (setting, value)) in given {
-            match why_not_remembered(setting, &value) {
+            match why_not_remembered(setting, &value, in_file(key).as_deref()) {
                 Some(why) => notices.push(format!("`{key}` applies to this start only, because {why}")),
                 None if setting.value_name == "FILE" => {
                     let value = std::path::absolute(&value).map_or(value, |path| path.display().to_string());
@@ -132,8 +134,8 @@ impl StartConfig {
 
 impl Sources<'_> {
     /// Returns the lasting settings that flags and the environment give, by key.
-    fn given(&self) -> BTreeMap<&'static str, (&'static Setting, String)> {
-        let lasting = SETTINGS.iter().filter(|setting| !PER_START.contains(&setting.key));
+    fn given(&self) -> BTreeMap<&'static str, (&'static NodeSetting, String)> {
+        let lasting = NodeSetting::all().iter().filter(|setting| !PER_START.contains(&setting.key));
         let values = lasting.filter_map(|setting| {
             let flag = self.flags.iter().rfind(|(key, _)| *key == setting.key).map(|(_, value)| value.clone());
             Some((setting.key, (setting, flag.or_else(|| (self.environment)(&setting.variable()))?)))
@@ -163,7 +165,7 @@ impl Remembered {
             match name.trim_start_matches('-').replace('-', "_").as_str() {
                 "all" => {}
                 "config" => self.config = None,
-                key if self.settings.remove(key).is_some() || Setting::named(key).is_some() => {}
+                key if self.settings.remove(key).is_some() || NodeSetting::named(key).is_some() => {}
                 key => {
                     let (origin, hint) = (Origin::Flag("--forget".to_owned()), super::settings::closest_setting(key));
                     return Err(ConfigError::UnknownKey { origin, key: name.clone(), hint });
@@ -174,8 +176,11 @@ impl Remembered {
     }
 }
 
-fn why_not_remembered(setting: &Setting, value: &str) -> Option<&'static str> {
+fn why_not_remembered(setting: &NodeSetting, value: &str, in_file: Option<&str>) -> Option<&'static str> {
     match setting.key {
+        "sign_ups" if matches!((in_file, value), (Some("closed"), "invited" | "open") | (Some("invited"), "open")) => {
+            Some("it admits more people than the configuration file does: change it there to keep it")
+        }
         _ if setting.secret => Some("it is a secret: a file with it would be remembered"),
         key if LISTENERS.contains(&key) && value.ends_with(":0") => Some("port 0 means a new port each time"),
         "log" => Some("it is mostly raised for a while: put it in the configuration file to keep it"),
@@ -218,7 +223,7 @@ mod tests {
         fn start(&self, given: &[(&'static str, &str)]) -> Result<StartConfig, StartError> {
             let value = |name: &str| given.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
             let mut flags = vec![("data", self.0.path().display().to_string())];
-            let settings = given.iter().filter(|(key, _)| Setting::named(key).is_some());
+            let settings = given.iter().filter(|(key, _)| NodeSetting::named(key).is_some());
             flags.extend(settings.map(|(key, value)| (*key, (*value).to_owned())));
             let (file, forget) = (value("config").map(PathBuf::from), Vec::from_iter(value("forget")));
             let sources = Sources { flags: &flags, environment: &value, file: file.as_deref(), forget: &forget };
@@ -285,5 +290,13 @@ mod tests {
         let error = folder.start(&[]).err().unwrap().to_string();
         assert!(error.contains("node.toml") && error.contains("--forget"), "{error}");
         assert!(folder.start(&[("forget", "sign-up")]).err().unwrap().to_string().contains("did you mean `sign_ups`"));
+    }
+
+    #[test]
+    fn opening_sign_ups_once_does_not_override_the_file_for_good() {
+        let folder = Folder(tempfile::tempdir().unwrap());
+        folder.write("rockpool.toml", "sign_ups = 'closed'");
+        assert_eq!(folder.sign_ups(&[("ROCKPOOL_SIGN_UPS", "open")]), SignUpRule::Open);
+        assert_eq!(folder.sign_ups(&[]), SignUpRule::Closed);
     }
 }

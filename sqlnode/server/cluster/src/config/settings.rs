@@ -12,7 +12,7 @@ use rockpool_proto::limits::ICE_SERVER_URLS_MAX;
 use rockpool_session::duration;
 
 use super::web::{WebAddress, WebUrl, acme_directory_url};
-use super::{Config, PlaintextPolicy, TokenSource, store};
+use super::{Config, NodeSetting, PlaintextPolicy, TokenSource, store};
 use crate::identity::TokenError;
 
 /// The definition of one setting: name, help text and parser.
@@ -39,21 +39,33 @@ impl Setting {
     /// Returns whether the setting has a command-line flag. Of the secrets only `token` does, because the first release
     /// had that flag.
     pub fn has_flag(&self) -> bool {
-        !self.secret || self.key == "token"
+        has_flag(self.key, self.secret)
     }
 
     /// Returns the setting's flag name, such as `--statement-timeout`.
     pub fn flag(&self) -> String {
-        format!("--{}", self.key.replace('_', "-"))
+        flag_name(self.key)
     }
 
     /// Returns the setting's environment variable, such as `ROCKPOOL_STATEMENT_TIMEOUT`.
     pub fn variable(&self) -> String {
-        format!("ROCKPOOL_{}", self.key.to_ascii_uppercase())
+        variable_name(self.key)
     }
 }
 
-/// Every setting of `rockpool-node start`.
+pub(super) fn has_flag(key: &str, is_secret: bool) -> bool {
+    !is_secret || key == "token"
+}
+
+pub(super) fn flag_name(key: &str) -> String {
+    format!("--{}", key.replace('_', "-"))
+}
+
+pub(super) fn variable_name(key: &str) -> String {
+    format!("ROCKPOOL_{}", key.to_ascii_uppercase())
+}
+
+/// The settings that [`Config`] holds.
 pub const SETTINGS: &[Setting] = &[
     Setting {
         key: "data",
@@ -108,7 +120,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         key: "web",
         value_name: "ADDR|off",
-        help: "Listen address for browsers and the web app; other than loopback, it needs --web-cert or --acme \
+        help: "Listen address for browsers and the web app; other than loopback, it needs a certificate or --trusted-proxies \
                [default: 127.0.0.1:7470, or off if --grpc is changed]",
         secret: false,
         set: |config, value| {
@@ -321,11 +333,7 @@ pub const SETTINGS: &[Setting] = &[
                stops while it is paused or migrated [default: on]",
         secret: false,
         set: |config, value| {
-            config.leases = match value {
-                "on" | "true" => true,
-                "off" | "false" => false,
-                _ => return Err("on or off is expected".to_owned()),
-            };
+            config.leases = on_or_off(value)?;
             Ok(())
         },
     },
@@ -507,7 +515,15 @@ pub(super) fn non_empty(value: &str) -> Result<&str, String> {
     if value.is_empty() { Err("it must not be empty".to_owned()) } else { Ok(value) }
 }
 
-fn yes_or_no(value: &str) -> Result<bool, String> {
+pub(super) fn on_or_off(value: &str) -> Result<bool, String> {
+    match value {
+        "on" | "true" => Ok(true),
+        "off" | "false" => Ok(false),
+        _ => Err("on or off is expected".to_owned()),
+    }
+}
+
+pub(super) fn yes_or_no(value: &str) -> Result<bool, String> {
     match value {
         "yes" | "true" => Ok(true),
         "no" | "false" => Ok(false),
@@ -515,7 +531,7 @@ fn yes_or_no(value: &str) -> Result<bool, String> {
     }
 }
 
-fn parse_socket_address(value: &str) -> Result<SocketAddr, String> {
+pub(super) fn parse_socket_address(value: &str) -> Result<SocketAddr, String> {
     if let Ok(address) = value.parse() {
         return Ok(address);
     }
@@ -552,12 +568,12 @@ pub(super) fn parse_count_in_range(value: &str, least: usize, most: usize) -> Re
 
 /// Returns the setting whose name is closest to a misspelt key, if any is close.
 pub(super) fn closest_setting(key: &str) -> Option<&'static str> {
-    let scored = SETTINGS.iter().map(|setting| (edit_distance(key, setting.key), setting.key));
+    let scored = NodeSetting::all().iter().map(|setting| (edit_distance(key, setting.key), setting.key));
     scored.filter(|(distance, name)| *distance * 2 <= name.len().max(2)).min().map(|(_, name)| name)
 }
 
 /// Computes the Levenshtein distance between two short keys.
-fn edit_distance(left: &str, right: &str) -> usize {
+pub(super) fn edit_distance(left: &str, right: &str) -> usize {
     let right: Vec<char> = right.chars().collect();
     let mut row: Vec<usize> = (0..=right.len()).collect();
     for (i, a) in left.chars().take(64).enumerate() {

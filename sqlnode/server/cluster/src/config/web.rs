@@ -7,6 +7,8 @@ use std::str::FromStr;
 
 use rockpool_database::address::{is_loopback, parse_host, split_port};
 
+use super::AccessConfig;
+
 /// The default listen address for browsers.
 pub const DEFAULT_WEB_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7470);
 
@@ -45,8 +47,8 @@ pub struct WebConfig {
 
 impl WebConfig {
     /// Rejects invalid combinations of the web settings.
-    pub(super) fn validate(&self) -> Result<(), &'static str> {
-        let has_tls = self.cert.is_some() || self.key.is_some() || self.acme.is_some();
+    pub(super) fn validate(&self, access: &AccessConfig) -> Result<(), &'static str> {
+        let has_tls = self.cert.is_some() || self.key.is_some() || self.acme.is_some() || access.lan_ca;
         let address = match self.address {
             WebAddress::At(address) => address,
             WebAddress::Usual if has_tls || self.url.is_some() => {
@@ -54,7 +56,7 @@ impl WebConfig {
             }
             WebAddress::Usual | WebAddress::Off => return Ok(()),
         };
-        let has_name = self.url.as_ref().is_some_and(|url| url.host.parse::<IpAddr>().is_err());
+        let is_proxied = !access.trusted_proxies.is_empty() && self.url.is_some();
         let mistakes = [
             (self.cert.is_some() != self.key.is_some(), "--web-cert and --web-key need each other"),
             (
@@ -62,18 +64,24 @@ impl WebConfig {
                 "--web-cert and --acme are two ways to a certificate: choose one (the other may be in rockpool.toml)",
             ),
             (
-                !has_tls && !address.ip().is_loopback(),
+                !has_tls && !is_proxied && !address.ip().is_loopback(),
                 "beyond loopback, browsers run the app only over HTTPS, so --web needs a certificate: your own with \
                  --web-cert FILE --web-key FILE, or a free one with --web-url https://NAME --acme letsencrypt. Behind a \
-                 proxy that has one, use --web 127.0.0.1:7470 --web-url https://NAME",
+                 proxy that has one, use --web-url https://NAME --trusted-proxies ITS_ADDRESS. `rockpool-node setup` \
+                 does all this",
             ),
             (
                 has_tls && self.url.as_ref().is_some_and(|url| !url.secure),
                 "with a certificate, --web-url begins with https://",
             ),
             (
-                self.acme.is_some() && !has_name,
-                "--acme needs --web-url https://NAME: a name in the DNS whose port 443 leads to --web of this node",
+                access.lan_ca && (self.cert.is_some() || self.acme.is_some()),
+                "--lan-ca takes the place of --web-cert and --acme: choose one (the other may be in rockpool.toml)",
+            ),
+            (access.lan_ca && self.url.is_none(), "--lan-ca needs --web-url https://HOST: what the certificate is for"),
+            (
+                self.acme.is_some() && self.url.is_none(),
+                "--acme needs --web-url https://HOST: a public name or address whose port 443 leads to --web of this node",
             ),
             (
                 self.acme.is_some() && !self.acme_agree_terms,
@@ -107,12 +115,23 @@ pub struct WebUrl {
 }
 
 impl WebUrl {
+    /// Returns `HOST:PORT`.
+    #[doc(hidden)]
+    pub fn address(&self) -> String {
+        join_port(&self.host, self.port)
+    }
+
     /// Builds a URL from `HOST` or `HOST:PORT`. Without TLS the host must be loopback.
     pub(crate) fn from_authority(secure: bool, authority: &str) -> Option<WebUrl> {
         let (name, port) = split_port(authority)?;
         let host = parse_host(name).ok()?.to_ascii_lowercase();
         (secure || is_loopback(&host)).then_some(WebUrl { secure, host, port: port.unwrap_or(default_port(secure)) })
     }
+}
+
+/// Formats `HOST:PORT`, with an IPv6 address in brackets.
+pub fn join_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 fn default_port(secure: bool) -> u16 {

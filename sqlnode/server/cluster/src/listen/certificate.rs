@@ -38,6 +38,8 @@ pub(super) struct CertificateResolver {
     pub(super) challenge: Mutex<Option<Arc<CertifiedKey>>>,
     /// Expiry of the current certificate, in seconds since 1970.
     pub(super) expiry: Gauge,
+    /// Why the latest attempt to get a certificate failed.
+    pub(super) problem: Mutex<Option<String>>,
 }
 
 impl CertificateResolver {
@@ -108,14 +110,14 @@ impl CertificateFiles {
     /// Reloads the certificate and key files periodically, forever. While they are invalid, as when only one has been
     /// rewritten, the last valid pair stays in use.
     pub(super) async fn reload_forever(self) {
-        let mut last_error = None;
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let error = self.load().await.err();
-            if let Some(new) = error.as_ref().filter(|_| error != last_error) {
+            let mut last_error = self.certificate.problem.lock();
+            if let Some(new) = error.as_ref().filter(|_| error != *last_error) {
                 tracing::warn!(target: log_target!(), "{new}; the certificate from before stays in use");
             }
-            last_error = error;
+            *last_error = error;
         }
     }
 

@@ -34,7 +34,7 @@ const FULL_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Path prefix of all gRPC calls for devices.
 pub(super) const DEVICE_SERVICES_PREFIX: &str = "/rockpool.meta.v1.";
 /// Path prefixes of the calls that succeed only with a token or a password, and so authenticate the connection.
-const AUTHENTICATING_CALLS: [&str; 15] = [
+const AUTHENTICATING_CALLS: [&str; 16] = [
     "Accounts/",
     "Checkup/",
     "Devices/",
@@ -43,6 +43,7 @@ const AUTHENTICATING_CALLS: [&str; 15] = [
     "Push/",
     "Ledgers/",
     "Pools/",
+    "Relay/",
     "Signalling/",
     "Auth/Login",
     "Auth/Refresh",

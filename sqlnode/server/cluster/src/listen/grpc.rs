@@ -18,6 +18,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::Extensions;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use hyper::body::Incoming;
@@ -28,7 +29,8 @@ use rockpool_database::log_target;
 use rockpool_proto::NodeId;
 use rockpool_runtime::{LINK_PROTOCOL, LinkAcceptor};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, UnixListener};
+use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -39,8 +41,9 @@ use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
 use super::client_connection::{ClientConnection, ClientTimeouts};
 use super::cluster_tls::{GrpcAcceptor, wait_until_untrusted};
+use super::local::LocalStream;
 use crate::admission::{AdmissionControl, ChunkedReader, ConnectionLimits, ConnectionSlot, JoinService, UploadTracker};
-use crate::cluster::{MemberTable, not_a_member_message};
+use crate::cluster::{MemberTable, NODE_CONNECTION_WINDOW_BYTES, local_socket, not_a_member_message};
 use crate::error::StartError;
 use crate::identity::NodeTls;
 
@@ -115,6 +118,8 @@ pub struct SharedListenerState {
     pub(super) uploads: Arc<UploadTracker>,
     pub(super) admission: Arc<AdmissionControl>,
     pub(super) timeouts: ClientTimeouts,
+    /// Returns the current acceptor under the cluster's CA.
+    pub(super) cluster_tls: Box<dyn Fn() -> TlsAcceptor + Send + Sync>,
 }
 
 impl SharedListenerState {
@@ -126,7 +131,8 @@ impl SharedListenerState {
 /// The gRPC listener, with its routes, TLS configuration and admission control.
 pub struct GrpcServer {
     router: Router,
-    tls: GrpcAcceptor,
+    tls: Arc<GrpcAcceptor>,
+    local: Option<UnixListener>,
     table: Arc<MemberTable>,
     admission: Arc<AdmissionControl>,
     uploads: Arc<UploadTracker>,
@@ -150,7 +156,8 @@ impl GrpcServer {
             .layer(axum::middleware::from_fn_with_state(Arc::clone(&table), reject_removed_nodes));
         Ok(GrpcServer {
             router,
-            tls: GrpcAcceptor::new(tls, table.subscribe_tls())?,
+            tls: Arc::new(GrpcAcceptor::new(tls, table.subscribe_tls())?),
+            local: None,
             table,
             admission: AdmissionControl::new("gRPC", limits),
             uploads: UploadTracker::new(INCOMPLETE_REQUESTS_BYTES_MAX, REQUEST_OVERHEAD_BYTES),
@@ -162,6 +169,15 @@ impl GrpcServer {
     /// Passes incoming Raft links from other nodes to the engine.
     pub fn with_links(self, links: LinkAcceptor) -> GrpcServer {
         GrpcServer { links: Some(links), ..self }
+    }
+
+    /// Also takes the calls of this node's own host on a local socket.
+    #[doc(hidden)]
+    pub fn with_local_socket(self) -> GrpcServer {
+        let local = local_socket::listen(self.table.own().node_id, &self.table.own().grpc).inspect_err(
+            |error| tracing::warn!(target: log_target!(), %error, "there is no local socket; commands use the advertised address"),
+        );
+        GrpcServer { local: local.ok(), ..self }
     }
 
     /// Makes TLS handshakes wait while this service is busy.
@@ -176,7 +192,9 @@ impl GrpcServer {
     #[doc(hidden)]
     pub fn shared_state(&self, late: LateRoutes) -> SharedListenerState {
         let router = Router::new().fallback(move |request: Request| late.clone().dispatch_request(request));
+        let tls = Arc::clone(&self.tls);
         SharedListenerState {
+            cluster_tls: Box::new(move || tls.current()),
             router,
             uploads: Arc::clone(&self.uploads),
             admission: Arc::clone(&self.admission),
@@ -185,14 +203,40 @@ impl GrpcServer {
     }
 
     /// Serves until `stop`, then waits for open calls to end or their grace period to expire.
-    pub async fn serve(self, listener: TcpListener, stop: CancellationToken) {
+    pub async fn serve(mut self, listener: TcpListener, stop: CancellationToken) {
+        let local = self.local.take();
         let (this, connections) = (Arc::new(self), TaskTracker::new());
         let admission = Arc::clone(&this.admission);
         let accept = |slot, socket, _| {
             connections.spawn(Arc::clone(&this).serve_connection(Arc::new(slot), socket, stop.clone()));
         };
-        admission.accept_loop(listener, &stop, accept).await;
+        let accept_local = async {
+            let Some(local) = local else { return };
+            while let Some(socket) = stop.run_until_cancelled(LocalStream::accept(&local)).await {
+                connections.spawn(Arc::clone(&this).serve_local(
+                    Arc::new(admission.register_local()),
+                    socket,
+                    stop.clone(),
+                ));
+            }
+        };
+        tokio::join!(admission.accept_loop(listener, &stop, accept), accept_local);
         admission.drain(&connections, DRAIN_TIMEOUT).await;
+    }
+
+    async fn serve_local(self: Arc<Self>, slot: Arc<ConnectionSlot>, socket: LocalStream, stop: CancellationToken) {
+        let handshake = tokio::select! {
+            handshake = tokio::time::timeout(self.timeouts.first_call, self.tls.current().accept(socket)) => handshake,
+            () = slot.wait_for_eviction() => return,
+        };
+        let Ok(Ok(stream)) = handshake else { return };
+        let info = stream.connect_info();
+        if node_id_from_certificate(&info).is_some() {
+            tokio::select! {
+                () = wait_until_untrusted(self.table.subscribe_tls(), info.peer_certs()) => {}
+                () = self.serve_node(&slot, Box::new(stream), info, &stop) => {}
+            }
+        }
     }
 
     async fn serve_connection(self: Arc<Self>, slot: Arc<ConnectionSlot>, socket: TcpStream, stop: CancellationToken) {
@@ -244,38 +288,63 @@ impl GrpcServer {
                 links.accept(*stream);
             }
         } else if is_node {
-            slot.mark_as_node();
-            let router = self.router.clone();
-            let answer = move |request: Request| {
-                let mut router = router.clone();
-                async move { router.call(request).await.into_response() }
-            };
-            let mut settings = http2_settings();
-            // A node may cancel many calls that are still queued here, which by default ends the connection as abuse.
-            settings
-                .max_concurrent_streams(NODE_STREAMS_MAX)
-                .max_pending_accept_reset_streams(NODE_STREAMS_MAX as usize);
-            serve_http2(&settings, &slot, stream, info, answer, slot.wait_for_eviction(), &stop).await;
+            self.serve_node(&slot, stream, info, &stop).await;
         } else {
             let client =
                 ClientConnection::new(self.router.clone(), Arc::clone(&slot), Arc::clone(&self.uploads), self.timeouts);
-            let client = Arc::new(client);
-            let answering = Arc::clone(&client);
-            let answer = move |request: Request| Arc::clone(&answering).serve_call(request);
-            let should_close = async {
-                let why = client.wait_for_close_reason().await;
-                tracing::debug!(target: log_target!(), ?from, why, "a connection was ended");
-            };
-            let mut settings = http2_settings();
-            settings
-                .max_concurrent_streams(CLIENT_STREAMS_MAX)
-                .initial_stream_window_size(CLIENT_WINDOW_BYTES.0)
-                .initial_connection_window_size(CLIENT_WINDOW_BYTES.1)
-                .max_send_buf_size(CLIENT_SEND_BUFFER_BYTES);
-            serve_http2(&settings, &slot, ChunkedReader::new(stream, &slot.cpu), info, answer, should_close, &stop)
-                .await;
+            let (client, stream) = (Arc::new(client), ChunkedReader::new(stream, &slot.cpu));
+            tokio::select! {
+                () = slot.cpu.run_throttled(Box::pin(serve_client(&client, &slot, stream, extensions(info), &stop))) => {}
+                why = client.wait_for_close_reason() => tracing::debug!(target: log_target!(), ?from, why, "a connection was ended"),
+            }
         }
     }
+
+    async fn serve_node(&self, slot: &ConnectionSlot, stream: impl Io, info: PeerInfo, stop: &CancellationToken) {
+        slot.mark_as_node();
+        let answer = |request: Request| {
+            let mut router = self.router.clone();
+            async move { router.call(request).await.into_response() }
+        };
+        let mut settings = http2_settings();
+        // A node may cancel many calls that are still queued here, which by default ends the connection as abuse.
+        settings.max_concurrent_streams(NODE_STREAMS_MAX).max_pending_accept_reset_streams(NODE_STREAMS_MAX as usize);
+        settings.initial_connection_window_size(NODE_CONNECTION_WINDOW_BYTES);
+        tokio::select! {
+            () = Box::pin(serve_http2(&settings, slot, stream, extensions(info), answer, stop)) => {}
+            () = slot.wait_for_eviction() => {}
+        }
+    }
+}
+
+/// A connection's byte stream.
+pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + 'static> Io for T {}
+
+/// Returns what tells the services who the caller is.
+fn extensions(info: PeerInfo) -> Extensions {
+    let mut extensions = Extensions::new();
+    extensions.insert(info.get_ref().clone());
+    extensions.insert(info);
+    extensions
+}
+
+/// Serves gRPC to a client that is not a node.
+pub(super) async fn serve_client(
+    client: &Arc<ClientConnection>,
+    slot: &ConnectionSlot,
+    stream: impl Io,
+    caller: Extensions,
+    stop: &CancellationToken,
+) {
+    let mut settings = http2_settings();
+    settings
+        .max_concurrent_streams(CLIENT_STREAMS_MAX)
+        .initial_stream_window_size(CLIENT_WINDOW_BYTES.0)
+        .initial_connection_window_size(CLIENT_WINDOW_BYTES.1)
+        .max_send_buf_size(CLIENT_SEND_BUFFER_BYTES);
+    serve_http2(&settings, slot, stream, caller, |request| Arc::clone(client).serve_call(request), stop).await;
 }
 
 /// Returns the HTTP/2 settings common to nodes and other clients.
@@ -289,42 +358,32 @@ fn http2_settings() -> http2::Builder<TokioExecutor> {
     settings
 }
 
-/// Serves HTTP/2 on one connection until either side closes it or `ended` resolves. After `stop`, no new calls are
-/// accepted.
+/// Serves HTTP/2 on one connection until either side closes it. After `stop`, no new calls are accepted.
 async fn serve_http2<A: Future<Output = Response> + Send + 'static>(
     settings: &http2::Builder<TokioExecutor>,
-    slot: &Arc<ConnectionSlot>,
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    info: PeerInfo,
+    slot: &ConnectionSlot,
+    stream: impl Io,
+    caller: Extensions,
     answer: impl Fn(Request) -> A,
-    ended: impl Future<Output = ()>,
     stop: &CancellationToken,
 ) {
     let service = service_fn(move |request: hyper::Request<Incoming>| {
         let mut request = request.map(Body::new);
-        request.extensions_mut().insert(info.get_ref().clone());
-        request.extensions_mut().insert(info.clone());
+        request.extensions_mut().extend(caller.clone());
         let (answer, cpu) = (answer(request), Arc::clone(&slot.cpu));
         // The call's task lasts as long as its response streams, and would keep an unboxed future's memory.
         Box::pin(async move { Ok::<_, Infallible>(cpu.run_charging_cpu(answer).await) })
     });
     let mut connection = pin!(settings.serve_connection(TokioIo::new(stream), service));
-    let mut ended = pin!(ended);
-    let mut stopping = false;
-    loop {
-        tokio::select! {
-            done = slot.cpu.run_throttled(&mut connection) => {
-                if let Err(error) = done {
-                    tracing::debug!(target: log_target!(), %error, "a gRPC connection ended");
-                }
-                return;
-            }
-            () = &mut ended => return,
-            () = stop.cancelled(), if !stopping => {
-                stopping = true;
-                connection.as_mut().graceful_shutdown();
-            }
+    let ended = tokio::select! {
+        ended = &mut connection => ended,
+        () = stop.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
         }
+    };
+    if let Err(error) = ended {
+        tracing::debug!(target: log_target!(), %error, "a gRPC connection ended");
     }
 }
 

@@ -1,4 +1,5 @@
-//! The listeners other than PostgreSQL's: gRPC for devices and nodes, web for browsers, HTTP for monitoring, and STUN.
+//! The listeners other than PostgreSQL's: gRPC for devices and nodes, web for browsers, HTTP for monitoring, and UDP for
+//! STUN and the relay.
 
 mod certificate;
 mod client_connection;
@@ -6,7 +7,8 @@ mod cluster_tls;
 mod grpc;
 mod http;
 mod instrument;
-pub mod stun;
+mod local;
+pub mod udp;
 pub mod web;
 
 pub use cluster_tls::http_acceptor;
@@ -16,10 +18,15 @@ pub use http::{Probe, ReadyState, serve_http};
 pub use instrument::with_instrumentation;
 
 use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
+use rockpool_metadata::relay::Relay;
 use tokio::net::{TcpListener, TcpSocket};
 
 use crate::error::StartError;
+
+/// The node's relay, which starts after the listeners, if at all.
+pub type LateRelay = Arc<OnceLock<Arc<Relay>>>;
 
 /// The TCP listen backlog. It is large so that during a flood new connections queue instead of being dropped.
 const LISTEN_BACKLOG: u32 = 4_096;

@@ -9,24 +9,33 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
 use instant_acme::{
-    Account, AccountBuilder, AuthorizationStatus, CertificateIdentifier, ChallengeType, Identifier, NewAccount,
-    NewOrder, Order, OrderStatus, RetryPolicy,
+    Account, AccountBuilder, AuthorizationStatus, BodyWrapper, CertificateIdentifier, ChallengeType, Identifier,
+    NewAccount, NewOrder, Order, OrderStatus, RetryPolicy,
 };
 use rockpool_database::database::Environment;
 use rockpool_database::log_target;
+use rockpool_os::ProxyConnector;
 use rustls::sign::CertifiedKey;
-use rustls_pki_types::PrivatePkcs8KeyDer;
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use zeroize::Zeroizing;
 
 use super::renewal::{RenewalSchedule, Step};
 use crate::config::WebConfig;
 use crate::error::ConfigError;
-use crate::identity::{read_small_file, write_atomically};
+use crate::identity::{normalize_pem, read_small_file, write_atomically};
 use crate::listen::certificate::{CertificateResolver, Validity};
 
 /// Timeout for one attempt to obtain a certificate.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(300);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The only profile under which Let's Encrypt certifies an IP address. Its certificates last six days.
+const ADDRESS_PROFILE: &str = "shortlived";
 /// Retry policy for polling an ACME order.
 const ORDER_POLL_POLICY: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
 /// The ACME error type for an account that the CA no longer knows.
@@ -114,6 +123,7 @@ impl AcmeClient {
                     // Also after a failure, because a CA refuses to replace the same certificate twice.
                     self.replaces = None;
                     self.schedule.record_attempt(now_s(), got.as_ref().ok().copied(), jitter());
+                    *self.certificate.problem.lock() = got.as_ref().err().map(|error| describe(&**error));
                     if let Err(error) = got {
                         let (name, seconds) = (&self.name, self.schedule.due_s - now_s());
                         tracing::warn!(target: log_target!(),
@@ -160,17 +170,30 @@ impl AcmeClient {
         Ok(validity)
     }
 
-    fn account_builder(&self) -> Result<AccountBuilder, instant_acme::Error> {
-        self.root.as_ref().map_or_else(Account::builder, Account::builder_with_root)
+    fn account_builder(&self) -> Result<AccountBuilder, AcmeError> {
+        let (builder, provider) = (HttpsConnectorBuilder::new(), Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = match &self.root {
+            None => builder.with_provider_and_platform_verifier(provider)?,
+            Some(file) => {
+                let mut roots = rustls::RootCertStore::empty();
+                roots.add(CertificateDer::from_pem_slice(&normalize_pem(&rockpool_text::read_file(file)?))?)?;
+                let config =
+                    rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+                builder.with_tls_config(config.with_root_certificates(roots).with_no_client_auth())
+            }
+        };
+        let connector = tls.https_only().enable_http1().wrap_connector(ProxyConnector(CONNECT_TIMEOUT));
+        let client = Client::builder(TokioExecutor::new()).build::<_, BodyWrapper<Bytes>>(connector);
+        Ok(Account::builder_with_http(Box::new(client)))
     }
 
     /// Places an order with the stored account, or with a new account if the CA does not know it.
     async fn place_order(&self) -> Result<Order, AcmeError> {
-        let names = [Identifier::Dns(self.name.clone())];
+        let names = [self.name.parse().map_or_else(|_| Identifier::Dns(self.name.clone()), Identifier::Ip)];
         if let Some(account) = self.stored_account().await? {
             let order = match self.replaces.clone() {
-                Some(id) => NewOrder::new(&names).replaces(id),
-                None => NewOrder::new(&names),
+                Some(id) => new_order(&account, &names).replaces(id),
+                None => new_order(&account, &names),
             };
             match account.new_order(&order).await {
                 Err(instant_acme::Error::Api(problem)) if problem.r#type.as_deref() == Some(NO_SUCH_ACCOUNT) => {}
@@ -185,7 +208,7 @@ impl AcmeClient {
         };
         let (account, credentials) = self.account_builder()?.create(&new, self.directory.clone(), None).await?;
         store_secret(&self.account_file, serde_json::to_string(&credentials)?).await?;
-        Ok(account.new_order(&NewOrder::new(&names)).await?)
+        Ok(account.new_order(&new_order(&account, &names)).await?)
     }
 
     /// Completes the TLS-ALPN-01 challenge, unless the CA still has a valid authorization for the name.
@@ -210,6 +233,19 @@ impl AcmeClient {
         }
         Err("the authority refused the order".into())
     }
+}
+
+fn new_order<'a>(account: &Account, names: &'a [Identifier]) -> NewOrder<'a> {
+    let needs_profile = matches!(names, [Identifier::Ip(_)]) && account.profiles().any(|it| it.name == ADDRESS_PROFILE);
+    if needs_profile { NewOrder::new(names).profile(ADDRESS_PROFILE) } else { NewOrder::new(names) }
+}
+
+/// Formats an error with its causes.
+fn describe(error: &(dyn Error + 'static)) -> String {
+    let mut texts =
+        Vec::from_iter(std::iter::successors(Some(error), |&error| error.source()).map(ToString::to_string));
+    texts.dedup_by(|cause, error| error.contains(&**cause));
+    texts.join(": ")
 }
 
 /// Returns the file that holds the key and the chain for `name` from the CA at `directory`.

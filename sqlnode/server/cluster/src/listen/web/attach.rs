@@ -1,8 +1,8 @@
-//! `Signalling.Attach` over a WebSocket, because a browser cannot stream a request.
+//! `Signalling.Attach` or `Relay.Pipe` over a WebSocket, because a browser cannot stream a request.
 //!
 //! ```text
-//!   up     text "Bearer HEX"     binary ToCluster ...      text "end", or a close of 1000 or 1001: clean end
-//!   down   text {"code":0,...}   binary FromCluster ...    text {"code":CODE,"message":"..."}, close
+//!   up     text "Bearer HEX"     binary request ...        text "end", or a close of 1000 or 1001: clean end
+//!   down   text {"code":0,...}   binary response ...       text {"code":CODE,"message":"..."}, close
 //! ```
 //!
 //! Only the framing changes: the socket becomes the body of an ordinary gRPC call. So backpressure applies in both
@@ -37,7 +37,7 @@ const GRPC_PREFIX_BYTES: usize = 5;
 /// How long the client has to receive the final status before the socket is closed.
 const CLOSE_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
-/// The receiving half of a browser's WebSocket, which the gRPC service reads for the duration of the `Attach` call.
+/// The receiving half of a browser's WebSocket, which the gRPC service reads for the duration of the call.
 type SocketReader = Arc<Mutex<SplitStream<WebSocket>>>;
 type SocketWriter = SplitSink<WebSocket, Message>;
 
@@ -51,11 +51,11 @@ pub(super) fn with_limits(upgrade: WebSocketUpgrade) -> WebSocketUpgrade {
         .max_write_buffer_size(UNSENT_BYTES_MAX)
 }
 
-/// Runs the `Attach` call over a WebSocket, then sends its final status and closes the socket.
-pub(super) async fn serve_socket(socket: WebSocket, client: &Arc<ClientConnection>) {
+/// Runs the call at `path` over a WebSocket, then sends its final status and closes the socket.
+pub(super) async fn serve_socket(socket: WebSocket, path: &str, client: &Arc<ClientConnection>) {
     let (mut down, up) = socket.split();
     let up = Arc::new(Mutex::new(up));
-    let ended = bridge_attach_call(&up, &mut down, client).await;
+    let ended = bridge_call(path, &up, &mut down, client).await;
     let (Ok(status) | Err(status)) = &ended;
     let part = async {
         let _ = down.send(status_message(status)).await;
@@ -74,9 +74,10 @@ pub(super) async fn serve_socket(socket: WebSocket, client: &Arc<ClientConnectio
     let _ = tokio::time::timeout(CLOSE_GRACE_PERIOD, part).await;
 }
 
-/// Bridges the WebSocket to the gRPC `Attach` call. Returns the service's final status, or an error if the transport
+/// Bridges the WebSocket to the gRPC call. Returns the service's final status, or an error if the transport
 /// failed.
-async fn bridge_attach_call(
+async fn bridge_call(
+    path: &str,
     up: &SocketReader,
     down: &mut SocketWriter,
     client: &Arc<ClientConnection>,
@@ -88,7 +89,7 @@ async fn bridge_attach_call(
         return Err(no_token());
     };
     let up = Arc::clone(up);
-    let request = Request::post("/rockpool.meta.v1.Signalling/Attach")
+    let request = Request::post(path)
         .header(header::CONTENT_TYPE, "application/grpc")
         .header(header::AUTHORIZATION, token.as_str())
         .body(Body::from_stream(stream::poll_fn(move |cx| poll_body(&up, cx)).fuse()))

@@ -1,9 +1,11 @@
-//! The listener for browsers: the web app, and the device services over gRPC-web and WebSocket.
+//! The web port: one address for browsers, native devices and the relay.
 //!
 //! ```text
-//!   admission ──> TLS, or loopback ──> HTTP/1.1 or 2 ──> site ──┬── the app's files
-//!                  files, or `acme`                             ├── gRPC-web ────────────┬──> ClientConnection ──> services
-//!                                                               └── WebSocket: `attach` ─┘
+//!   admission ──┬── TLS for the cluster's internal name ─────────────────────┬──> gRPC ──┐
+//!               └── TLS for browsers, or a proxy ──┬── HTTP: `site` ──┬── `tunnel`       ├──> ClientConnection ──> services
+//!                   files, `acme` or `lan_ca`      └── TURN           ├── gRPC-web ──────┤
+//!                                                                     ├── `attach` ──────┘
+//!                                                                     └── the app's files
 //! ```
 //!
 //! Admission control and the memory limit on requests are shared with the gRPC listener, so a second port gives no
@@ -11,86 +13,98 @@
 
 mod acme;
 mod attach;
+mod connection;
+mod forwarded;
+mod lan_ca;
 mod renewal;
 mod site;
+mod trust;
+mod tunnel;
 
 pub use acme::acme_certificate_file;
+pub use lan_ca::lan_authority_file;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use acme::AcmeClient;
-use axum::body::Body;
-use axum::extract::ws::WebSocket;
+use connection::Server;
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use hyper::body::Incoming;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use hyper_util::server::conn::auto;
+use ipnet::IpNet;
+use lan_ca::LanAuthority;
 use rockpool_database::database::SystemEnvironment;
 use rockpool_database::log_target;
 use rockpool_database::metrics::Metrics;
+use rockpool_proto::operations::v1::WebCertificate;
+use rustls_pki_types::CertificateDer;
 use site::WebSite;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::mpsc;
+use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
-use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use super::bind;
 use super::certificate::{ACME_ALPN_PROTOCOL, CertificateFiles, CertificateResolver};
-use super::client_connection::ClientConnection;
 use super::grpc::{self, SharedListenerState};
-use crate::admission::{ChunkedReader, ConnectionSlot, WriteTimeout};
-use crate::config::{Config, DEFAULT_WEB_ADDRESS, WebAddress, WebUrl};
+use super::{LateRelay, bind};
+use crate::config::{Config, DEFAULT_WEB_ADDRESS, NodeConfig, WebAddress, WebUrl};
 use crate::error::StartError;
 use crate::identity::Fingerprint;
-
-/// Maximum idle time between two HTTP/1.1 requests, including the time to send the second one's headers.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-
-type Stream = ChunkedReader<WriteTimeout<Either<TcpStream, Box<TlsStream<TcpStream>>>>>;
 
 /// The web listener after the two steps that can fail startup: binding its port and loading its certificate.
 pub struct WebListener {
     listener: TcpListener,
     pub url: WebUrl,
     tls: Option<Tls>,
+    trusted_proxies: Vec<IpNet>,
 }
 
 struct Tls {
     acceptor: TlsAcceptor,
-    certificate: Arc<CertificateResolver>,
+    status: CertificateStatus,
+    lan_authority: Option<CertificateDer<'static>>,
     /// Background task that keeps the certificate current.
     upkeep: BoxFuture<'static, ()>,
 }
 
+/// A view of the certificate that browsers get.
+#[derive(Clone)]
+pub struct CertificateStatus {
+    source: &'static str,
+    certificate: Arc<CertificateResolver>,
+}
+
+impl CertificateStatus {
+    pub fn to_wire(&self) -> WebCertificate {
+        let problem = self.certificate.problem.lock().clone().unwrap_or_default();
+        WebCertificate { source: self.source.to_owned(), expires_at_s: self.certificate.expiry.get(), problem }
+    }
+}
+
 impl Tls {
-    async fn open(Config { web, data, .. }: &Config) -> Result<Option<Tls>, StartError> {
-        let certificate = Arc::<CertificateResolver>::default();
-        let upkeep = if let (Some(chain), Some(key)) = (&web.cert, &web.key) {
-            CertificateFiles::open(chain, key, Arc::clone(&certificate)).await?.reload_forever().boxed()
+    async fn open(config: &NodeConfig) -> Result<Option<Tls>, StartError> {
+        let (Config { web, data, .. }, certificate) = (&config.released, Arc::<CertificateResolver>::default());
+        let mut lan_authority = None;
+        let (source, upkeep) = if let (Some(chain), Some(key)) = (&web.cert, &web.key) {
+            ("files", CertificateFiles::open(chain, key, Arc::clone(&certificate)).await?.reload_forever().boxed())
         } else if let (Some(directory), Some(url)) = (&web.acme, &web.url) {
             let acme = AcmeClient::open(directory, &url.host, web, data, Arc::clone(&certificate))?;
-            acme.renew_forever(Arc::new(SystemEnvironment)).boxed()
+            ("acme", acme.renew_forever(Arc::new(SystemEnvironment)).boxed())
+        } else if let (true, Some(url)) = (config.access.lan_ca, &web.url) {
+            let authority = LanAuthority::open(data, &url.host)?;
+            lan_authority = Some(authority.certificate.clone());
+            ("lan", authority.renew_forever(Arc::clone(&certificate)).boxed())
         } else {
             return Ok(None);
         };
-        let acceptor = certificate.acceptor(&[b"h2", b"http/1.1", ACME_ALPN_PROTOCOL])?;
-        Ok(Some(Tls { acceptor, certificate, upkeep }))
+        let acceptor = certificate.acceptor(&[b"h2", b"http/1.1", b"stun.turn", ACME_ALPN_PROTOCOL])?;
+        Ok(Some(Tls { acceptor, status: CertificateStatus { source, certificate }, lan_authority, upkeep }))
     }
 }
 
 impl WebListener {
     /// Binds the web listener and loads its certificate. Returns `None` if this node does not serve browsers.
-    pub async fn open(config: &Config) -> Result<Option<WebListener>, StartError> {
+    pub async fn open(config: &NodeConfig) -> Result<Option<WebListener>, StartError> {
         let bound = match config.web.address {
             WebAddress::At(address) => Some(bind("--web", address).await?),
             // The default web listener was not explicitly requested, so failing to bind it is only a warning.
@@ -107,14 +121,32 @@ impl WebListener {
         if !rockpool_pages::TAB.is_built() {
             tracing::warn!(target: log_target!(), "{}", rockpool_pages::LEFT_OUT);
         }
-        Ok(Some(WebListener { listener, url, tls }))
+        Ok(Some(WebListener { listener, url, tls, trusted_proxies: config.access.trusted_proxies.clone() }))
     }
 
     /// Registers the certificate expiry metric, if the listener uses TLS.
     pub fn register_metrics(&self, metrics: &Metrics) {
         if let Some(tls) = &self.tls {
-            metrics.add_web_certificate(tls.certificate.expiry.clone());
+            metrics.add_web_certificate(tls.status.certificate.expiry.clone());
         }
+    }
+
+    pub fn certificate_status(&self) -> CertificateStatus {
+        let source = if self.url.secure { "proxy" } else { "none" };
+        self.tls
+            .as_ref()
+            .map_or_else(|| CertificateStatus { source, certificate: Arc::default() }, |tls| tls.status.clone())
+    }
+
+    /// Returns the site that invites name. With a LAN CA it is the page for trusting that, which leads on to the app.
+    pub fn invite_site(&self) -> String {
+        let has_lan_ca = self.tls.as_ref().is_some_and(|tls| tls.lan_authority.is_some());
+        WebUrl { secure: self.url.secure && !has_lan_ca, ..self.url.clone() }.to_string()
+    }
+
+    /// Returns the URL for TURN over this port, unless a proxy ends its TLS.
+    pub fn turn_url(&self) -> Option<String> {
+        self.tls.as_ref().map(|_| format!("turns:{}?transport=tcp", self.url.address()))
     }
 
     /// Serves until `stop`, then waits for open calls to end or their grace period to expire. `address` is this node's
@@ -124,19 +156,20 @@ impl WebListener {
         shared_state: SharedListenerState,
         address: String,
         fingerprint: impl Fn() -> Fingerprint + Send + Sync + 'static,
+        relay: LateRelay,
         stop: CancellationToken,
     ) {
-        let tasks = TaskTracker::new();
+        let (tasks, lan_authority) = (TaskTracker::new(), self.tls.as_ref().and_then(|tls| tls.lan_authority.clone()));
         let (tls, upkeep) = self.tls.map(|tls| (tls.acceptor, tls.upkeep)).unzip();
         if let Some(upkeep) = upkeep {
             tasks.spawn(stop.clone().run_until_cancelled_owned(upkeep));
         }
         let cluster =
             Box::new(move || serde_json::json!({ "address": address, "fingerprint": fingerprint().to_string() }));
-        let site = WebSite { url: self.url, has_tls: tls.is_some(), cluster };
-        let server = Arc::new(Server { site, tls, shared_state, stop });
-        let accept = |slot, socket, _| {
-            tasks.spawn(Arc::clone(&server).serve_connection(Arc::new(slot), socket));
+        let site = WebSite { url: self.url, has_tls: tls.is_some(), lan_authority, cluster };
+        let server = Arc::new(Server { site, tls, trusted_proxies: self.trusted_proxies, shared_state, relay, stop });
+        let accept = |slot, socket, from| {
+            tasks.spawn(Arc::clone(&server).serve_connection(Arc::new(slot), socket, from));
         };
         server.shared_state.admission.accept_loop(self.listener, &server.stop, accept).await;
         server.shared_state.admission.drain(&tasks, grpc::DRAIN_TIMEOUT).await;
@@ -151,129 +184,16 @@ fn default_public_url(address: SocketAddr, secure: bool, config: &Config) -> Web
     WebUrl { secure, host, port: address.port() }
 }
 
-struct Server {
-    site: WebSite,
-    tls: Option<TlsAcceptor>,
-    shared_state: SharedListenerState,
-    stop: CancellationToken,
-}
-
-impl Server {
-    /// Serves a connection in one task, even after a WebSocket upgrade, so that its connection slot, CPU throttling and
-    /// deadlines still apply.
-    async fn serve_connection(self: Arc<Self>, slot: Arc<ConnectionSlot>, socket: TcpStream) {
-        let (client, info) = (self.shared_state.new_client_connection(&slot), socket.connect_info());
-        let from = info.remote_addr();
-        let mut permit = None;
-        if self.tls.is_some() {
-            permit = tokio::select! {
-                permit = Box::pin(slot.wait_for_handshake(&socket)) => permit,
-                _ = client.wait_for_close_reason() => None,
-                () = self.stop.cancelled() => None,
-            };
-            if permit.is_none() {
-                return;
-            }
-        }
-        let serving = async {
-            drop(permit);
-            let Some(Some(stream)) = self.stop.run_until_cancelled(self.handshake(&slot, socket)).await else { return };
-            let (upgraded, mut sockets) = mpsc::channel(1);
-            self.serve_http(stream, info, &slot, &client, upgraded).await;
-            if let Some(socket) = sockets.recv().await {
-                attach::serve_socket(socket, &client).await;
-            }
-        };
-        tokio::select! {
-            () = slot.cpu.run_throttled(Box::pin(serving)) => {}
-            why = client.wait_for_close_reason() => tracing::debug!(target: log_target!(), ?from, why, "a browser's connection was ended"),
-        }
-    }
-
-    /// Performs the TLS handshake, if any. Returns `None` if it failed or was only an ACME challenge.
-    async fn handshake(&self, slot: &ConnectionSlot, socket: TcpStream) -> Option<Stream> {
-        // Ignore a failure to set `TCP_NODELAY`, which only affects latency.
-        let _ = socket.set_nodelay(true);
-        let stream = match &self.tls {
-            None => Either::Left(socket),
-            Some(tls) => {
-                let handshake = tls.accept(socket).await;
-                let stream = handshake
-                    .inspect_err(|error| tracing::debug!(target: log_target!(), %error, "a TLS handshake failed"))
-                    .ok()?;
-                if stream.get_ref().1.alpn_protocol() == Some(ACME_ALPN_PROTOCOL) {
-                    return None;
-                }
-                Either::Right(Box::new(stream))
-            }
-        };
-        Some(ChunkedReader::new(WriteTimeout::new(stream, self.shared_state.timeouts.reading), &slot.cpu))
-    }
-
-    /// Serves HTTP until the connection ends or is upgraded to a WebSocket.
-    async fn serve_http(
-        self: &Arc<Self>,
-        stream: Stream,
-        info: TcpConnectInfo,
-        slot: &ConnectionSlot,
-        client: &Arc<ClientConnection>,
-        upgraded: mpsc::Sender<WebSocket>,
-    ) {
-        let shared = (Arc::clone(self), Arc::clone(client), Arc::clone(&slot.cpu), upgraded);
-        let service = service_fn(move |mut request: hyper::Request<Incoming>| {
-            request.extensions_mut().insert(info.clone());
-            let (server, client, cpu, upgraded) = shared.clone();
-            async move {
-                // Only HTTP/2 requests need separate CPU accounting. HTTP/1.1 is served in the connection's task, whose
-                // CPU time is already counted.
-                let has_own_task = request.version() == hyper::Version::HTTP_2;
-                let answer = server.site.handle_request(request.map(Body::new), client, upgraded).boxed();
-                Ok::<_, Infallible>(if has_own_task { cpu.run_charging_cpu(answer).await } else { answer.await })
-            }
-        });
-        let settings = http_settings();
-        let mut connection = pin!(settings.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        let ended = tokio::select! {
-            ended = &mut connection => ended,
-            () = self.stop.cancelled() => {
-                connection.as_mut().graceful_shutdown();
-                connection.await
-            }
-        };
-        if let Err(error) = ended {
-            tracing::debug!(target: log_target!(), %error, "a browser's connection ended");
-        }
-    }
-}
-
-/// Returns the HTTP settings, with the same limits as for clients of the gRPC listener.
-fn http_settings() -> auto::Builder<TokioExecutor> {
-    let mut settings = auto::Builder::new(TokioExecutor::new());
-    settings
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(IDLE_TIMEOUT)
-        .max_buf_size(grpc::HEADER_BYTES_MAX as usize);
-    settings
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(grpc::KEEPALIVE_INTERVAL)
-        // Use a long keepalive timeout: on a slow link a ping queues behind megabytes of the web app's files.
-        .keep_alive_timeout(IDLE_TIMEOUT)
-        .max_header_list_size(grpc::HEADER_BYTES_MAX)
-        .max_concurrent_streams(grpc::CLIENT_STREAMS_MAX)
-        .initial_stream_window_size(grpc::CLIENT_WINDOW_BYTES.0)
-        .initial_connection_window_size(grpc::CLIENT_WINDOW_BYTES.1)
-        .max_send_buf_size(grpc::CLIENT_SEND_BUFFER_BYTES);
-    settings
-}
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use super::connection::IDLE_TIMEOUT;
     use super::*;
     use crate::admission::{AdmissionControl, ConnectionLimits, UploadTracker};
     use crate::listen::client_connection::ClientTimeouts;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpStream;
 
     const SHORT_TIMEOUT: Duration = Duration::from_millis(50);
     const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -296,9 +216,21 @@ mod tests {
                 ConnectionLimits { pending: 2, admitted, admitted_per_address: admitted },
             ),
             timeouts,
+            cluster_tls: Box::new(|| Arc::<CertificateResolver>::default().acceptor(&[]).unwrap()),
         };
-        let web = WebListener { listener, url: "https://pools.example.org".parse().unwrap(), tls: None };
-        tokio::spawn(web.serve(shared_state, String::new(), || Fingerprint([0; 32]), CancellationToken::new()));
+        let web = WebListener {
+            listener,
+            url: "https://pools.example.org".parse().unwrap(),
+            tls: None,
+            trusted_proxies: Vec::new(),
+        };
+        tokio::spawn(web.serve(
+            shared_state,
+            String::new(),
+            || Fingerprint([0; 32]),
+            LateRelay::default(),
+            CancellationToken::new(),
+        ));
         address
     }
 

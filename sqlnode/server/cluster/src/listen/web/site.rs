@@ -13,22 +13,34 @@ use axum::extract::{FromRequest, Request};
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use rockpool_database::address::is_loopback;
+use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
+use tonic::transport::server::TcpConnectInfo;
 use tonic_web::GrpcWebLayer;
 use tower::{Layer, ServiceExt};
 
-use super::attach;
+use super::{attach, trust};
 use crate::config::WebUrl;
 use crate::listen::client_connection::{ClientConnection, DEVICE_SERVICES_PREFIX};
 
 /// The HSTS header value: browsers use only HTTPS for this host for a year.
 const HSTS: HeaderValue = HeaderValue::from_static("max-age=31536000");
 
+/// A connection that has become a WebSocket.
+pub(super) enum Upgraded {
+    /// It carries the streaming call with this path.
+    Call(WebSocket, &'static str),
+    /// It carries the cluster's TLS, for this client.
+    Tunnel(WebSocket, Option<TcpConnectInfo>),
+}
+
 /// The configuration and request handler of the web site.
 pub(super) struct WebSite {
     pub(super) url: WebUrl,
     /// Whether this node terminates TLS itself.
     pub(super) has_tls: bool,
+    /// The CA of its certificate, if that is the node's own.
+    pub(super) lan_authority: Option<CertificateDer<'static>>,
     /// Builds the body of `/cluster.json`: the address and fingerprint that an invite must give native devices.
     pub(super) cluster: Box<dyn Fn() -> serde_json::Value + Send + Sync>,
 }
@@ -39,7 +51,7 @@ impl WebSite {
         &self,
         request: Request,
         client: Arc<ClientConnection>,
-        upgraded: mpsc::Sender<WebSocket>,
+        upgraded: mpsc::Sender<Upgraded>,
     ) -> Response {
         let requested = self.requested_origin(&request);
         let mut response = match &requested {
@@ -57,10 +69,20 @@ impl WebSite {
             },
         };
         rockpool_pages::protect(response.headers_mut());
-        // No HSTS on loopback: it applies to all ports of a host, and other programs use those.
-        if requested.is_some_and(|requested| requested.secure && !is_loopback(&requested.host)) {
+        // No HSTS on loopback: it applies to all ports of a host, and other programs use those. With a LAN CA it
+        // would block the page for trusting that.
+        if self.lan_authority.is_none()
+            && requested.is_some_and(|requested| requested.secure && !is_loopback(&requested.host))
+        {
             response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, HSTS);
         }
+        response
+    }
+
+    /// Handles a request that came without the TLS that this port has.
+    pub(super) fn handle_plain_request(&self, request: &Request) -> Response {
+        let mut response = trust::respond(request.uri().path(), &self.url, self.lan_authority.as_ref());
+        rockpool_pages::protect(response.headers_mut());
         response
     }
 
@@ -79,7 +101,7 @@ impl WebSite {
             && !header_text(request, header::ORIGIN).parse().is_ok_and(is_own)
     }
 
-    async fn handle_get(&self, request: Request, upgraded: mpsc::Sender<WebSocket>) -> Response {
+    async fn handle_get(&self, request: Request, upgraded: mpsc::Sender<Upgraded>) -> Response {
         let method = request.method().clone();
         if method != Method::GET && method != Method::HEAD {
             let text =
@@ -88,16 +110,32 @@ impl WebSite {
         }
         let response = match request.uri().path() {
             "/cluster.json" => axum::Json((self.cluster)()).into_response(),
-            "/attach" => match WebSocketUpgrade::from_request(request, &()).await {
-                // Handing the WebSocket to the connection's task fails only if the connection was evicted.
-                Ok(upgrade) => {
-                    attach::with_limits(upgrade).on_upgrade(async move |socket| drop(upgraded.try_send(socket)))
-                }
-                Err(rejection) => rejection.into_response(),
-            },
+            "/trusted" if self.lan_authority.is_some() => trust::confirm(),
+            "/attach" => {
+                upgrade(request, upgraded, |it| Upgraded::Call(it, "/rockpool.meta.v1.Signalling/Attach")).await
+            }
+            "/pipe" => upgrade(request, upgraded, |it| Upgraded::Call(it, "/rockpool.meta.v1.Relay/Pipe")).await,
+            "/tunnel" => {
+                let caller = request.extensions().get().cloned();
+                upgrade(request, upgraded, |it| Upgraded::Tunnel(it, caller)).await
+            }
             path => rockpool_pages::TAB.serve(path, request.headers()).map(Body::from),
         };
         if method == Method::HEAD { response.map(|_| Body::empty()) } else { response }
+    }
+}
+
+async fn upgrade(
+    request: Request,
+    upgraded: mpsc::Sender<Upgraded>,
+    purpose: impl FnOnce(WebSocket) -> Upgraded + Send + 'static,
+) -> Response {
+    match WebSocketUpgrade::from_request(request, &()).await {
+        // Handing the WebSocket to the connection's task fails only if the connection was evicted.
+        Ok(upgrade) => {
+            attach::with_limits(upgrade).on_upgrade(async move |socket| drop(upgraded.try_send(purpose(socket))))
+        }
+        Err(rejection) => rejection.into_response(),
     }
 }
 
