@@ -26,7 +26,7 @@ impl Link {
     /// Returns the offer to sign and send. This side opens the channels.
     pub async fn create_offer(&self) -> Result<String, LinkError> {
         self.driver.update(|state, now| {
-            state.start_gathering(now)?;
+            state.start_gathering(now);
             Ok(state.connection.create_offer())
         })
     }
@@ -39,7 +39,7 @@ impl Link {
         })
     }
 
-    /// Restarts ICE on new sockets and returns the new offer. The channels and their unsent data are preserved.
+    /// Restarts ICE on new sockets and returns the new offer. The path in use stays until a new one works.
     pub async fn restart(&self) -> Result<String, LinkError> {
         self.create_offer().await
     }
@@ -49,7 +49,7 @@ impl Link {
         let offer = Description::parse(sdp)?;
         self.driver.update(|state, now| {
             if state.connection.offer_starts_ice(&offer)? {
-                state.start_gathering(now)?;
+                state.start_gathering(now);
             }
             state.connection.accept_offer(now, offer)
         })
@@ -76,9 +76,15 @@ impl Link {
         self.driver.update(|state, _| Ok(state.connection.path())).ok().flatten()
     }
 
+    pub(crate) fn relay_failure(&self) -> Option<String> {
+        self.driver.update(|state, _| Ok(state.connection.relay_failure())).ok().flatten()
+    }
+
     /// Closes the link and releases its sockets. A `Closed` event follows.
     pub async fn close(&self) {
-        self.driver.close();
+        if let Some(releasing) = self.driver.close() {
+            let _ = releasing.await;
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use rtc_ice::candidate::{Candidate, CandidateType as Type};
 
+use crate::connection::is_private;
 use crate::servers::IceTransport;
 
 /// The network path that a link uses.
@@ -106,34 +107,26 @@ impl Route {
     }
 }
 
-/// One end of a link: its selected candidate and all candidates that it gathered.
+/// One end of a link: its selected address and all candidates that it gathered.
 pub(crate) struct LinkEnd<'a> {
-    pub(crate) chosen: &'a Candidate,
+    pub(crate) chosen: SocketAddr,
     pub(crate) found: &'a [Candidate],
 }
 
 impl LinkEnd<'_> {
     /// Returns whether the selected address was signalled as a candidate of this type.
     fn has_selected_type(&self, typ: Type) -> bool {
-        self.found.iter().any(|found| found.candidate_type() == typ && found.addr() == self.chosen.addr())
+        self.found.iter().any(|found| found.candidate_type() == typ && found.addr() == self.chosen)
     }
 
-    /// Returns whether a candidate has one of this end's host addresses.
-    fn has_host_address(&self, other: &Candidate) -> bool {
-        self.found.iter().any(|found| found.candidate_type() == Type::Host && found.addr().ip() == other.addr().ip())
+    /// Returns whether an address is one of this end's host addresses.
+    fn has_host_address(&self, other: SocketAddr) -> bool {
+        self.found.iter().any(|found| found.candidate_type() == Type::Host && found.addr().ip() == other.ip())
     }
 
     /// Returns this end's server-reflexive candidates.
     fn reflexive_candidates(&self) -> impl Iterator<Item = &Candidate> {
         self.found.iter().filter(|found| found.candidate_type() == Type::ServerReflexive)
-    }
-
-    fn has_private_address(&self) -> bool {
-        match self.chosen.addr().ip() {
-            // `100.64.0.0/10` is carrier-grade NAT space (RFC 6598).
-            IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || matches!(ip.octets(), [100, 64..128, ..]),
-            IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback(),
-        }
     }
 
     fn is_behind_symmetric_nat(&self) -> bool {
@@ -162,10 +155,10 @@ impl LinkEnd<'_> {
 pub(crate) fn classify_route(here: &LinkEnd<'_>, there: &LinkEnd<'_>, has_stun: bool) -> Route {
     if here.has_selected_type(Type::Relay) || there.has_selected_type(Type::Relay) {
         Route::Relayed(if has_stun { relay_reason(here, there) } else { RelayReason::NoStun })
-    } else if there.has_private_address() || here.has_host_address(there.chosen) {
+    } else if is_private(there.chosen) || here.has_host_address(there.chosen) {
         Route::Direct
     } else {
-        Side::from_flags(here.has_private_address(), !there.has_selected_type(Type::Host))
+        Side::from_flags(is_private(here.chosen), !there.has_selected_type(Type::Host))
             .map_or(Route::Direct, Route::Reflexive)
     }
 }
@@ -199,7 +192,11 @@ mod tests {
             rtc_ice::candidate::unmarshal_candidate(&line).unwrap()
         };
         let [here, there] = [here, there].map(|found| found.iter().map(candidate).collect::<Vec<_>>());
-        classify_route(&LinkEnd { chosen: &here[0], found: &here }, &LinkEnd { chosen: &there[0], found: &there }, true)
+        classify_route(
+            &LinkEnd { chosen: here[0].addr(), found: &here },
+            &LinkEnd { chosen: there[0].addr(), found: &there },
+            true,
+        )
     }
 
     #[test]

@@ -13,7 +13,7 @@ const RELAY_ALLOCATION_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn try_relay(server: &IceServer, endpoint: &Endpoint) -> Result<(), String> {
     if endpoint.carrier != IceTransport::Udp {
         // Connect to a TCP or TLS server directly first, since a WebRTC link would not report the connection error.
-        let connected = tokio::time::timeout(RELAY_ALLOCATION_TIMEOUT, turn_stream::connect(endpoint)).await;
+        let connected = tokio::time::timeout(RELAY_ALLOCATION_TIMEOUT, turn_stream::connect(endpoint, None)).await;
         connected.map_err(|_| "no answer")?.map_err(|error| error.to_string())?;
     }
     let config = LinkConfig { ice_servers: vec![server.with_only_endpoint(endpoint)], ..LinkConfig::default() };
@@ -25,10 +25,10 @@ pub async fn try_relay(server: &IceServer, endpoint: &Endpoint) -> Result<(), St
                 return Ok(());
             }
         }
-        Err("out of reach, or it refuses the credential")
+        Err(link.relay_failure().unwrap_or_else(|| "out of reach".into()))
     };
-    let outcome = tokio::time::timeout(RELAY_ALLOCATION_TIMEOUT, gathering).await.unwrap_or(Err("no answer"));
+    let outcome = tokio::time::timeout(RELAY_ALLOCATION_TIMEOUT, gathering).await;
     drop(events);
     link.close().await;
-    outcome.map_err(str::to_owned)
+    outcome.map_err(|_| "no answer")?
 }

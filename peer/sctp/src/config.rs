@@ -14,10 +14,9 @@ pub struct Config {
     pub remote_port: u16,
     /// The number of streams offered in each direction.
     pub streams: u16,
-    /// The packet size that every path is assumed to carry.
+    /// The packet size that every path starts with. It falls to as little as 504 bytes if the path does not carry it.
     pub base_packet_bytes: usize,
-    /// The largest packet size that path MTU discovery tries. Probing is off unless it exceeds `base_packet_bytes`.
-    /// The driver must set the don't-fragment bit where it can.
+    /// The largest packet size that path MTU discovery tries. The driver must set the don't-fragment bit where it can.
     pub max_packet_bytes: usize,
     /// The largest message accepted from the peer, which is our `a=max-message-size`. A larger one aborts the association.
     pub max_receive_message_bytes: usize,

@@ -85,7 +85,7 @@ impl Channels {
     }
 
     pub(super) fn is_closed(&self, channel: ChannelId) -> bool {
-        self.states[channel_index(channel)] == State::Closed
+        self.states[channel_index(channel)] == State::Closed || !self.sctp.accepts_messages()
     }
 
     pub(super) fn unsent_bytes(&self, channel: ChannelId) -> usize {
@@ -94,7 +94,8 @@ impl Channels {
 
     /// Queues a frame. A reliable frame that cannot be queued closes its channel, so that none is ever skipped.
     pub(super) fn send(&mut self, now: Duration, channel: ChannelId, frame: Bytes) {
-        let Some(stream) = self.stream_of(channel) else { return };
+        // Closing the channel during a shutdown would discard the frames before this one.
+        let Some(stream) = self.stream_of(channel).filter(|_| self.sctp.accepts_messages()) else { return };
         let (ppid, payload) =
             if frame.is_empty() { (PPID_EMPTY_BINARY, Bytes::from_static(&[0])) } else { (PPID_BINARY, frame) };
         if let Err(error) = self.sctp.send(now, Message { stream, ppid, payload }, kind(channel).options) {

@@ -15,11 +15,14 @@ use rtc_shared::TransportProtocol;
 use rtc_shared::error::Error;
 use sha2::{Digest, Sha256};
 
+use super::flight::Flight;
 use super::keys::KeyRecorder;
 use super::record::Records;
 
 /// The library keys its connections by address. Ours outlives ICE's paths, so it has a constant one.
 const PEER: SocketAddr = SocketAddr::V4(SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, 1));
+/// The handshake cannot probe the path, so its datagrams fit an MTU of 576 bytes with all headers.
+const FRAGMENT_BYTES: usize = 512;
 const WRONG_CERTIFICATE: &str = "the other device's certificate is not the one in its description";
 
 /// A self-signed certificate for one connection.
@@ -47,6 +50,7 @@ pub(super) struct Progress {
 
 pub(super) struct Handshake {
     endpoint: Endpoint,
+    flight: Flight,
     /// A client's settings, until it has a path to start on.
     unstarted: Option<Arc<HandshakeConfig>>,
     keys: Arc<KeyRecorder>,
@@ -82,22 +86,31 @@ impl Handshake {
             // The fingerprint takes the place of a certificate authority.
             .with_insecure_skip_verify(true)
             .with_verify_peer_certificate(Some(Arc::new(move |chain, _| check_certificate(chain, remote_fingerprint))))
+            .with_mtu(FRAGMENT_BYTES)
             .with_server_name("localhost".to_owned())
             .build(is_client, None)?;
         let config = Arc::new(config);
         let endpoint = Endpoint::new(PEER, TransportProtocol::UDP, (!is_client).then(|| config.clone()));
-        Ok(Handshake { endpoint, unstarted: is_client.then_some(config), keys, is_client, remote_fingerprint })
+        let (flight, unstarted) = (Flight::default(), is_client.then_some(config));
+        Ok(Handshake { endpoint, flight, unstarted, keys, is_client, remote_fingerprint })
     }
 
     /// Sends a client's first flight. Does nothing for a server, or the second time.
     pub(super) fn start(&mut self, now: Instant) -> Result<(), String> {
         let Some(config) = self.unstarted.take() else { return Ok(()) };
-        self.endpoint.connect(now, PEER, config, None).map_err(describe)
+        self.drive(now, |endpoint| endpoint.connect(now, PEER, config, None)).map_err(describe)
+    }
+
+    /// Gives the library an input, and takes over what it sends.
+    fn drive<T>(&mut self, now: Instant, input: impl FnOnce(&mut Endpoint) -> T) -> T {
+        let outcome = input(&mut self.endpoint);
+        self.flight.replace(now, std::iter::from_fn(|| Some(self.endpoint.poll_transmit()?.message)).collect());
+        outcome
     }
 
     /// Handles a datagram of the handshake. An error means that the handshake cannot succeed.
     pub(super) fn handle_datagram(&mut self, now: Instant, datagram: &[u8]) -> Result<Progress, String> {
-        let events = match self.endpoint.read(now, PEER, None, datagram.into()) {
+        let events = match self.drive(now, |endpoint| endpoint.read(now, PEER, None, datagram.into())) {
             Ok(events) => events,
             Err(error @ (Error::ErrNoMatchingCertificateFingerprint | Error::ErrAlertFatalOrClose)) => {
                 return Err(describe(error));
@@ -125,18 +138,20 @@ impl Handshake {
     }
 
     pub(super) fn poll_datagram(&mut self) -> Option<BytesMut> {
-        Some(self.endpoint.poll_transmit()?.message)
+        self.flight.poll_datagram()
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) -> Result<(), String> {
         if self.poll_timeout().is_none_or(|due| now < due) {
             return Ok(());
         }
-        self.endpoint.handle_timeout(PEER, now).map_err(|_| "the DTLS handshake timed out".into())
+        // The library goes first, because only it can give `Finished` a new record number.
+        let is_running = self.drive(now, |endpoint| endpoint.handle_timeout(PEER, now)).is_ok();
+        if is_running && self.flight.handle_timeout(now) { Ok(()) } else { Err("the DTLS handshake timed out".into()) }
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.endpoint.poll_timeout(&PEER)
+        self.flight.repeat_at
     }
 }
 
@@ -181,7 +196,7 @@ mod tests {
             ours.seal(APPLICATION_DATA, &mut record, 4).unwrap();
             let library = &mut ends[1 - side];
             assert_eq!(library.handle_datagram(now, &record).unwrap().early_data, [&b"ours"[..]]);
-            library.endpoint.write(now, PEER, b"theirs").unwrap();
+            library.drive(now, |endpoint| endpoint.write(now, PEER, b"theirs")).unwrap();
             assert_eq!(ours.open(&mut library.poll_datagram().unwrap()), Some(&b"theirs"[..]));
         }
     }

@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
-use bytes::BytesMut;
-
 use crate::servers::Endpoint;
 
-/// Identifies one STUN or TURN endpoint until ICE restarts.
+/// Identifies one STUN or TURN endpoint of one ICE generation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ServerId(pub(super) usize);
+pub(crate) struct ServerId {
+    pub(super) generation: u64,
+    pub(super) index: usize,
+}
 
 /// Where a datagram leaves or enters this host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub(crate) enum Via {
 }
 
 /// A datagram that waits to be sent.
-pub(super) type Datagram = (Via, BytesMut);
+pub(super) type Datagram = (Via, Vec<u8>);
 
 /// Datagrams at the start of the driver's buffer. All have `segment_bytes`, except that the last may be shorter.
 #[derive(Clone, Copy, Debug)]
@@ -29,7 +30,7 @@ pub(crate) struct Transmit {
     pub(crate) bytes: usize,
     pub(crate) segment_bytes: usize,
     /// Whether to wait for a full socket. Other datagrams are dropped, so that a dead interface delays nothing.
-    pub(crate) is_on_selected_path: bool,
+    pub(crate) may_wait: bool,
 }
 
 /// Work that the driver does in the background, so that the connection never waits for it.
@@ -39,6 +40,8 @@ pub(crate) enum Request {
     Resolve(ServerId, Endpoint),
     /// Look up a `.local` name by multicast DNS.
     ResolveLocal(String),
-    /// Connect to a TURN server over TCP or TLS.
-    OpenStream(ServerId, Endpoint),
+    /// Look up an address in the routing table.
+    FindRoute(SocketAddr),
+    /// Connect to a TURN server over TCP or TLS, at another address than its name's if one is given.
+    OpenStream(ServerId, Endpoint, Option<SocketAddr>),
 }

@@ -26,6 +26,8 @@ const EPOCH_2: u64 = 2 << 48;
 /// Lower sequence numbers belong to the DTLS library, which sends `Finished` at most 15 times. They must stay within
 /// the peer's replay window, which may be as short as 64. The library's explicit nonces are random, and ours count.
 const FIRST_SEQUENCE_NUMBER: u64 = 24;
+/// The bytes after which a key is replaced. RFC 9325, section 4.4, allows AES-GCM 2^24.5 records of 16 KiB, or 388 GB.
+pub(crate) const KEY_BYTES_MAX: u64 = 300_000_000_000;
 /// The length of the replay window, in units of 64 records. It tolerates 90 ms of reordering at 1 Gbit/s.
 const REPLAY_WORDS: usize = 128;
 
@@ -39,12 +41,14 @@ pub(super) fn split_record(datagram: &mut [u8]) -> Option<(&mut [u8], &mut [u8])
 struct Cipher {
     key: LessSafeKey,
     salt: [u8; 4],
+    /// The bytes of all records under this key. Their headers make up for the tag's block and a partial one.
+    used_bytes: u64,
 }
 
 impl Cipher {
     fn new(key: &TrafficKey) -> Cipher {
         let unbound = UnboundKey::new(&AES_128_GCM, &*key.key).expect("an AES-128 key has 16 bytes");
-        Cipher { key: LessSafeKey::new(unbound), salt: key.salt }
+        Cipher { key: LessSafeKey::new(unbound), salt: key.salt, used_bytes: 0 }
     }
 
     /// Returns the nonce and the authenticated data for a record's header and explicit nonce.
@@ -85,6 +89,7 @@ impl Records {
         let length = u16::try_from(OVERHEAD_BYTES - HEADER_BYTES + payload_bytes).ok()?;
         let number = (self.next_number < EPOCH_2).then_some(self.next_number)?.to_be_bytes();
         self.next_number += 1;
+        self.write.used_bytes += (OVERHEAD_BYTES + payload_bytes) as u64;
         let head: &mut [u8; PAYLOAD_OFFSET] = head;
         head[0] = content_type;
         head[1..3].copy_from_slice(&VERSION);
@@ -106,7 +111,13 @@ impl Records {
         let (nonce, aad) = self.read.inputs(head, u16::try_from(sealed.len().checked_sub(TAG_BYTES)?).ok()?);
         let payload = self.read.key.open_in_place(nonce, aad, sealed).ok()?;
         self.replay.insert(number);
+        self.read.used_bytes += (OVERHEAD_BYTES + payload.len()) as u64;
         Some(payload)
+    }
+
+    /// Returns the bytes under the busier key. The peer's counts too, since browsers do not count for themselves.
+    pub(super) fn used_key_bytes(&self) -> u64 {
+        self.write.used_bytes.max(self.read.used_bytes)
     }
 }
 

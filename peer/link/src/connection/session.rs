@@ -65,6 +65,17 @@ impl Session {
         contents
     }
 
+    /// Ends the association when a key has protected `bytes_max`, because WebRTC cannot change keys. Both sides first
+    /// deliver what they have queued, unless that takes a quarter more.
+    pub(super) fn limit_key_use(&mut self, now: Instant, bytes_max: u64) {
+        let used = self.records.used_key_bytes();
+        if used >= bytes_max + bytes_max / 4 {
+            self.channels.sctp.abort();
+        } else if used >= bytes_max {
+            self.channels.sctp.shutdown(self.clock(now));
+        }
+    }
+
     /// Returns why the session has ended, if it has. Call it until it returns `None` or a reason.
     pub(super) fn poll_closed(&mut self) -> Option<String> {
         while let Some(event) = self.channels.sctp.poll_event() {

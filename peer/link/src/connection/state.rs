@@ -12,11 +12,13 @@ use rockpool_sctp::{Association, Stats};
 use rtc_ice::crypto::{RTCCryptoProvider, default_provider};
 use rtc_shared::error::Error;
 
+use super::address::Destination;
 use super::channels::{ChannelEvent, Channels};
+use super::checklist::{Addresses, Pair};
 use super::description::{Description, Layout, LocalDescription, SCTP_PORT, Setup};
 use super::dtls::{Handshake, Identity};
 use super::gather::Inbound;
-use super::ice::{Ice, IceEvent, Pair};
+use super::ice::{Ice, IceEvent};
 use super::io::{Request, ServerId, Transmit, Via};
 use super::keys::random_bytes;
 use super::record::{ALERT, OVERHEAD_BYTES, Records};
@@ -28,8 +30,6 @@ use crate::settings::SAME_HOST_PACKET_BYTES;
 
 /// The largest IP packet that path MTU discovery tries between hosts.
 const ETHERNET_MTU_BYTES: usize = 1500;
-/// How often data is reported to ICE as a sign of life, which matters when congestion drops its keepalives.
-const LIVENESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// An ICE candidate in the form sent through signalling.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,6 +61,8 @@ pub(crate) struct Limits {
     pub(crate) receive_window_bytes: usize,
     /// The window for senders that do not pace, which must fit into the socket's buffer.
     pub(crate) unpaced_receive_window_bytes: usize,
+    /// The bytes under one key after which the connection ends, so that a new one takes its place.
+    pub(crate) key_bytes_max: u64,
 }
 
 /// The peer, from its first description on.
@@ -84,7 +86,6 @@ pub(crate) struct Connection {
     ice: Ice,
     remote: Option<Remote>,
     session: Option<Session>,
-    liveness_due: Instant,
     has_new_path: bool,
     has_reported_certificate: bool,
     events: VecDeque<Event>,
@@ -104,10 +105,9 @@ impl Connection {
             layout: Layout::default(),
             is_offerer: false,
             awaits_answer: false,
-            ice: Ice::new(now, crypto.clone())?,
+            ice: Ice::new(now, random_bytes(&*crypto)),
             remote: None,
             session: None,
-            liveness_due: now,
             has_new_path: false,
             has_reported_certificate: false,
             events: VecDeque::new(),
@@ -116,21 +116,10 @@ impl Connection {
         })
     }
 
-    /// Gives the TURN allocations back. The driver sends what this queues before it closes the sockets.
-    pub(crate) fn release_relays(&mut self, now: Instant) {
-        self.ice.selected = None;
-        self.ice.gatherer.release_relays(now);
-    }
-
     /// Starts or restarts ICE. An offer or answer with the new credentials must follow.
-    pub(crate) fn start_ice(
-        &mut self,
-        now: Instant,
-        sockets: &[SocketAddr],
-        servers: &[IceServer],
-    ) -> Result<(), LinkError> {
+    pub(crate) fn start_ice(&mut self, now: Instant, sockets: &[SocketAddr], servers: &[IceServer]) {
         self.events.retain(|event| !matches!(event, Event::Candidate(_)));
-        self.ice.start(now, sockets, servers)
+        self.ice.start(now, sockets, servers);
     }
 
     pub(crate) fn create_offer(&mut self) -> String {
@@ -186,7 +175,7 @@ impl Connection {
             },
         };
         let remote = self.remote.insert(remote);
-        self.ice.set_remote(now, remote.is_controlling, &credentials, &candidates)?;
+        self.ice.set_remote(now, remote.is_controlling, credentials, &candidates);
         Ok(remote.handshake.is_client)
     }
 
@@ -196,7 +185,7 @@ impl Connection {
             session_id: self.session_id,
             version: self.descriptions_made,
             layout: &self.layout,
-            credentials: self.ice.local_credentials(),
+            credentials: &self.ice.newest().agent.local,
             fingerprint: self.identity.fingerprint,
             setup,
         };
@@ -208,51 +197,77 @@ impl Connection {
     }
 
     /// Answers [`Request::Resolve`], with no addresses if the lookup failed.
-    pub(crate) fn handle_resolved(&mut self, now: Instant, server: ServerId, addresses: &[SocketAddr]) {
-        self.ice.gatherer.handle_resolved(now, server, addresses);
+    pub(crate) fn handle_resolved(&mut self, now: Instant, server: ServerId, found: &[Destination]) {
+        self.ice.update_all(|generation| generation.gatherer.handle_resolved(now, server, found));
+    }
+
+    /// Answers [`Request::FindRoute`].
+    pub(crate) fn handle_route(&mut self, now: Instant, destination: Destination) {
+        self.ice.update_all(|generation| generation.handle_route(now, destination));
     }
 
     /// Answers [`Request::ResolveLocal`].
     pub(crate) fn handle_local_name(&mut self, name: &str, address: Option<IpAddr>) {
-        self.ice.handle_local_name(name, address);
+        self.ice.update_all(|generation| generation.handle_local_name(name, address));
     }
 
     /// Reports that a send failed for lack of a route, or that a stream has ended.
     pub(crate) fn handle_unreachable(&mut self, via: Via) {
-        self.ice.gatherer.handle_unreachable(via);
+        self.ice.update_all(|generation| generation.gatherer.handle_unreachable(via));
+    }
+
+    /// Returns whether the driver must keep a socket open.
+    pub(crate) fn needs_socket(&self, socket: SocketAddr) -> bool {
+        self.ice.hosts().any(|host| host == socket)
+            || self.ice.relay_routes().any(|via| matches!(via, Via::Socket { local, .. } if local == socket))
+    }
+
+    pub(crate) fn needs_stream(&self, server: ServerId) -> bool {
+        self.ice.relay_routes().any(|via| via == Via::Stream(server))
+    }
+
+    /// Returns whether any allocation is held, or its release is unconfirmed.
+    pub(crate) fn has_allocations(&self) -> bool {
+        self.ice.relay_routes().next().is_some()
+    }
+
+    /// Returns why a TURN server granted no allocation.
+    pub(crate) fn relay_failure(&self) -> Option<String> {
+        self.ice.newest().gatherer.relay_failure.clone()
     }
 
     /// Handles a received datagram, which it may overwrite.
     pub(crate) fn handle_datagram(&mut self, now: Instant, via: Via, datagram: &mut [u8]) {
         if self.closed.is_some() {
+            // The release of an allocation may have to be repeated with a new nonce.
+            self.ice.handle_server_datagram(now, via, datagram);
             return;
         }
         match via {
-            Via::Socket { local, remote } if is_dtls(datagram) => self.handle_dtls(now, local, remote, datagram),
-            _ => match (self.ice.gatherer.handle_datagram(now, via, datagram), via) {
+            Via::Socket { local, remote } if is_dtls(datagram) => self.handle_dtls(now, (local, remote), datagram),
+            _ => match (self.ice.handle_server_datagram(now, via, datagram), via) {
                 (Inbound::Relayed { local, remote, mut bytes }, _) if is_dtls(&bytes) => {
-                    self.handle_dtls(now, local, remote, &mut bytes);
+                    self.handle_dtls(now, (local, remote), &mut bytes);
                 }
-                (Inbound::Relayed { local, remote, bytes }, _) => self.ice.handle_stun(now, local, remote, &bytes),
-                (Inbound::Other, Via::Socket { local, remote }) => self.ice.handle_stun(now, local, remote, datagram),
+                (Inbound::Relayed { local, remote, bytes }, _) => self.ice.handle_stun(now, (local, remote), &bytes),
+                (Inbound::Other, Via::Socket { local, remote }) => self.ice.handle_stun(now, (local, remote), datagram),
                 (Inbound::Handled | Inbound::Other, _) => {}
             },
         }
     }
 
-    fn handle_dtls(&mut self, now: Instant, local: SocketAddr, remote: SocketAddr, datagram: &mut [u8]) {
+    fn handle_dtls(&mut self, now: Instant, addresses: Addresses, datagram: &mut [u8]) {
         if let Some(session) = &mut self.session {
             let contents = session.handle_datagram(now, datagram);
-            if contents.is_authentic && self.liveness_due <= now {
-                self.liveness_due = now + LIVENESS_INTERVAL;
-                self.ice.note_traffic(now, local, remote);
+            if contents.is_authentic {
+                self.ice.handle_data(now, addresses);
             }
             if !contents.has_handshake {
                 return;
             }
         }
         // Handshake records are not authenticated, so they are taken only from the peer's candidates.
-        let Some(peer) = self.remote.as_mut().filter(|_| self.ice.note_traffic(now, local, remote)) else { return };
+        let Some(peer) = self.remote.as_mut().filter(|_| self.ice.knows_pair(addresses)) else { return };
         match peer.handshake.handle_datagram(now, datagram) {
             // From here on, the library only repeats its last flight.
             _ if self.session.is_some() => {}
@@ -278,7 +293,7 @@ impl Connection {
             config.base_packet_bytes = config.max_packet_bytes;
         }
         let mut channels = Channels::new(Association::new(config, random_bytes(&*self.crypto)));
-        channels.sctp.set_max_packet_bytes(self.ice.selected.map_or(0, |pair| self.probed_packet_bytes_max(pair)));
+        channels.sctp.set_max_packet_bytes(self.ice.pair().map_or(0, |pair| self.probed_packet_bytes_max(pair)));
         // Both sides start the association (RFC 8841, section 9.3).
         channels.sctp.connect(Duration::ZERO);
         if self.is_offerer {
@@ -290,52 +305,52 @@ impl Connection {
     /// Returns the largest SCTP packet to probe for, or 0 for no probing.
     fn probed_packet_bytes_max(&self, pair: Pair) -> usize {
         // A TURN server fragments what it forwards, so a probe would pass whatever the path's MTU is.
-        if pair.is_local_relayed || pair.is_remote_relayed {
+        if pair.is_relayed() {
             return 0;
         }
         let is_same_host = self.remote.as_ref().is_some_and(|remote| remote.description.is_same_host);
-        if is_same_host && self.ice.gatherer.sockets.iter().any(|own| own.ip() == pair.remote.ip()) {
+        if is_same_host && self.ice.hosts().any(|own| own.ip() == pair.remote.address.ip()) {
             return SAME_HOST_PACKET_BYTES as usize;
         }
-        let ip_and_udp_bytes = if pair.remote.is_ipv4() { 28 } else { 48 };
+        let ip_and_udp_bytes = if pair.remote.address.is_ipv4() { 28 } else { 48 };
         ETHERNET_MTU_BYTES - ip_and_udp_bytes - OVERHEAD_BYTES
     }
 
     /// Passes each layer's outputs on to the next.
     fn advance(&mut self, now: Instant) {
-        while self.closed.is_none()
-            && let Some(event) = self.ice.poll_event(now)
-        {
+        while let Some(event) = self.ice.poll_event(now) {
             match event {
+                _ if self.closed.is_some() => {}
                 IceEvent::Candidate(found) => self.events.push_back(Event::Candidate(found.map(|candidate| {
                     let (sdp_mid, sdp_mline_index) = (self.layout.data_mid().to_owned(), self.layout.data_index);
                     LinkCandidate { candidate, sdp_mid, sdp_mline_index }
                 }))),
                 IceEvent::Connected => self.handle_new_path(now),
+                IceEvent::Selected => self.has_new_path = true,
                 IceEvent::Disconnected if self.events.back() == Some(&Event::Disconnected) => {}
                 IceEvent::Disconnected => self.events.push_back(Event::Disconnected),
                 IceEvent::Failed => self.close(now, "no path to the other device works"),
             }
         }
         self.send_handshake(now);
+        self.session.iter_mut().for_each(|session| session.limit_key_use(now, self.limits.key_bytes_max));
         if let Some(reason) = self.session.as_mut().and_then(Session::poll_closed) {
             self.close(now, &reason);
         }
     }
 
     fn send_handshake(&mut self, now: Instant) {
-        let (Some(remote), Some(pair)) = (&mut self.remote, self.ice.selected) else { return };
+        let (Some(remote), Some(_)) = (&mut self.remote, self.ice.pair()) else { return };
         while let Some(datagram) = remote.handshake.poll_datagram() {
             // After the handshake the library sees only unauthenticated records, and those must not end the link.
             if self.session.is_none() || datagram.first() != Some(&ALERT) {
-                self.ice.gatherer.send(now, pair.local, pair.remote, &datagram);
+                self.ice.send(now, &datagram);
             }
         }
     }
 
     fn handle_new_path(&mut self, now: Instant) {
-        let Some(pair) = self.ice.selected else { return };
-        self.has_new_path = true;
+        let Some(pair) = self.ice.pair() else { return };
         let packet_bytes_max = self.probed_packet_bytes_max(pair);
         if let Some(session) = &mut self.session {
             let clock = session.clock(now);
@@ -354,12 +369,12 @@ impl Connection {
         self.closed = Some(reason.to_owned());
         // A failed handshake leaves an alert to send.
         self.send_handshake(now);
-        if let (Some(session), Some(pair)) = (&mut self.session, self.ice.selected) {
+        if let Some(session) = &mut self.session {
             for datagram in session.close(now) {
-                self.ice.gatherer.send(now, pair.local, pair.remote, &datagram);
+                self.ice.send(now, &datagram);
             }
         }
-        self.release_relays(now);
+        self.ice.close(now);
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -407,7 +422,7 @@ impl Connection {
     }
 
     pub(crate) fn poll_request(&mut self) -> Option<Request> {
-        self.ice.gatherer.requests.pop_front()
+        self.ice.poll_request()
     }
 
     /// Returns the next event. The driver stops after `Closed`, and pauses to apply back-pressure.
@@ -437,31 +452,25 @@ impl Connection {
     pub(crate) fn poll_transmit(&mut self, now: Instant, buffer: &mut [u8]) -> Option<Transmit> {
         self.advance(now);
         loop {
-            if let Some((via, datagram)) = self.ice.gatherer.poll_datagram() {
+            if let Some((via, datagram)) = self.ice.poll_datagram() {
                 let bytes = datagram.len();
                 buffer[..bytes].copy_from_slice(&datagram);
-                return Some(Transmit { via, bytes, segment_bytes: bytes, is_on_selected_path: false });
+                return Some(Transmit { via, bytes, segment_bytes: bytes, may_wait: false });
             }
-            let (session, Pair { local, remote, is_local_relayed, .. }) =
-                self.session.as_mut().zip(self.ice.selected)?;
-            if !is_local_relayed {
+            let (session, pair) = self.session.as_mut().zip(self.ice.pair())?;
+            if !pair.local.is_relayed() {
                 let (bytes, segment_bytes) = session.poll_batch(now, buffer)?;
-                let via = Via::Socket { local, remote };
-                return Some(Transmit { via, bytes, segment_bytes, is_on_selected_path: true });
+                let via = Via::Socket { local: pair.local.address, remote: pair.remote.address };
+                return Some(Transmit { via, bytes, segment_bytes, may_wait: !self.ice.is_checking() });
             }
             let bytes = session.poll_record(now, buffer)?;
-            self.ice.gatherer.send(now, local, remote, &buffer[..bytes]);
+            self.ice.send(now, &buffer[..bytes]);
         }
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
-        if self.closed.is_some() {
-            return;
-        }
-        if self.ice.poll_timeout().is_some_and(|due| due <= now) {
-            self.ice.handle_timeout(now);
-        }
-        if self.ice.selected.is_none() {
+        self.advance(now);
+        if self.ice.pair().is_none() {
             return;
         }
         if let Some(session) = &mut self.session {
@@ -473,11 +482,8 @@ impl Connection {
     }
 
     /// Returns when to call `handle_timeout`. The timers of DTLS and SCTP rest while there is no path.
-    pub(crate) fn poll_timeout(&mut self) -> Option<Instant> {
-        if self.closed.is_some() {
-            return None;
-        }
-        let above_ice = self.ice.selected.and_then(|_| match &self.session {
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let above_ice = self.ice.pair().and_then(|_| match &self.session {
             Some(session) => session.poll_timeout(),
             None => self.remote.as_ref()?.handshake.poll_timeout(),
         });

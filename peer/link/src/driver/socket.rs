@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::io::{self, IoSliceMut};
-use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::OnceLock;
 use std::task::{Context, Poll};
 
@@ -10,6 +10,7 @@ use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use socket2::SockRef;
 use tokio::io::Interest;
 
+use crate::connection::Destination;
 use crate::network::reachable_addresses;
 
 /// The requested size of both the send and the receive buffer. The kernel's default of 208 KiB overflows whenever the
@@ -31,8 +32,17 @@ pub(super) struct Socket {
     pub(super) receive_buffer_bytes: usize,
 }
 
-/// Binds the addresses of `LinkConfig::listen`. Fails only if none can be bound.
-pub(super) fn bind_all(listen: &[String]) -> io::Result<Vec<Socket>> {
+/// Asks the routing table for the source address towards `address`. Connecting a UDP socket sends nothing.
+pub(super) fn find_route(address: SocketAddr) -> Destination {
+    let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let source =
+        UdpSocket::bind((any, 0)).and_then(|socket| socket.connect(address).and_then(|()| socket.local_addr()));
+    Destination { address, source: source.ok().map(|source| source.ip()) }
+}
+
+/// Adds sockets for `LinkConfig::listen`, and returns their addresses. One with a fixed port may be there already.
+/// Fails only if none can be bound.
+pub(super) fn bind_all(listen: &[String], sockets: &mut Vec<Socket>) -> io::Result<Vec<SocketAddr>> {
     let (interfaces, mut wanted) = (reachable_addresses(), Vec::new());
     for text in listen {
         for address in text.to_socket_addrs()? {
@@ -46,18 +56,21 @@ pub(super) fn bind_all(listen: &[String]) -> io::Result<Vec<Socket>> {
         }
     }
     let mut error = io::Error::new(io::ErrorKind::AddrNotAvailable, "this device has no network address to listen on");
-    let mut sockets = Vec::new();
-    for (index, address) in wanted.iter().enumerate() {
-        match (!wanted[..index].contains(address)).then(|| Socket::bind(*address)) {
-            Some(Ok(socket)) => sockets.push(socket),
+    let mut bound = Vec::new();
+    for (_, address) in wanted.iter().enumerate().filter(|(index, address)| !wanted[..*index].contains(address)) {
+        match sockets.iter().all(|open| open.address != *address).then(|| Socket::bind(*address)) {
+            Some(Ok(socket)) => {
+                bound.push(socket.address);
+                sockets.push(socket);
+            }
             Some(Err(cause)) => {
                 tracing::debug!(%cause, %address, "cannot bind a UDP socket");
                 error = io::Error::new(cause.kind(), format!("cannot bind {address}: {cause}"));
             }
-            None => {}
+            None => bound.push(*address),
         }
     }
-    if sockets.is_empty() { Err(error) } else { Ok(sockets) }
+    if bound.is_empty() { Err(error) } else { Ok(bound) }
 }
 
 impl Socket {

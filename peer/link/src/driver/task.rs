@@ -14,16 +14,18 @@ use parking_lot::Mutex;
 use rockpool_peer_core::ChannelId;
 use rockpool_proto::limits::PEER_FRAME_BYTES_MAX;
 use rtc_shared::error::Error;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, mpsc};
+use tokio::task::JoinHandle;
 use tokio::time::Sleep;
 use tokio_util::sync::PollSender;
 
 use super::mdns;
-use super::socket::{Socket, bind_all};
+use super::socket::{Socket, bind_all, find_route};
 use super::turn_stream::TurnStream;
 use super::window::{BASE_WINDOW_BYTES, PROCESS_BUDGET, WindowShare};
 use crate::connection::{
-    Connection, Event, Limits, LinkCandidate, Request, ServerId, TRANSMIT_BUFFER_BYTES, Transmit, Via,
+    Connection, Event, KEY_BYTES_MAX, Limits, LinkCandidate, Request, ServerId, TRANSMIT_BUFFER_BYTES, Transmit, Via,
 };
 use crate::error::LinkError;
 use crate::sender::{FrameSender, SendQueue};
@@ -39,6 +41,8 @@ const ROUND_WRITE_BYTES_MAX: usize = 256 * 1024;
 const ROUND_STREAM_MESSAGES_MAX: usize = 64;
 /// The pause before a socket with a full send buffer is tried again.
 const FULL_SOCKET_PAUSE: Duration = Duration::from_millis(1);
+/// How long a closed link waits for TURN servers to confirm the release of its allocations.
+const RELEASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An event on a link.
 #[derive(Debug)]
@@ -108,17 +112,18 @@ impl Driver {
         outcome
     }
 
-    /// Tells the peer and the TURN servers, and releases the sockets.
-    pub(crate) fn close(&self) {
+    /// Tells the peer and the TURN servers, and releases the sockets. Returns the task that waits for those servers.
+    pub(crate) fn close(&self) -> Option<JoinHandle<()>> {
         let state = self.state.lock().take();
-        if let Some(mut state) = state {
-            let now = Instant::now();
-            tracing::debug!(stats = ?state.connection.stats(), "closing a link");
-            state.connection.close(now, "closed");
-            state.flush(now);
-        }
         self.queue.close();
         self.queue.driver.wake();
+        let (mut state, now) = (state?, Instant::now());
+        tracing::debug!(stats = ?state.connection.stats(), "closing a link");
+        state.connection.close(now, "closed");
+        state.unfinished = None;
+        state.write(now);
+        let runtime = Handle::try_current().ok().filter(|_| state.connection.has_allocations())?;
+        Some(runtime.spawn(state.finish_releases()))
     }
 
     async fn run(self: Arc<Self>, events: mpsc::Sender<LinkEvent>) {
@@ -151,13 +156,14 @@ impl Driver {
             let may_read_more = state.read(context);
             let now = Instant::now();
             state.connection.handle_timeout(now);
-            let has_started = state.start_requests();
+            let has_started = state.start_requests(now);
             if let Some(reason) = self.deliver_events(context, now, &mut state.connection, events) {
                 return Poll::Ready(reason);
             }
             state.update_window(now);
             self.queue.drain_into(now, &mut state.connection);
             let may_write_more = state.write(now);
+            state.close_unneeded();
             self.queue.report(&state.connection);
             if state.connection.take_new_path() {
                 self.path_found.notify_one();
@@ -210,7 +216,8 @@ impl Driver {
 
 impl State {
     fn new(config: &LinkConfig) -> Result<State, LinkError> {
-        let (now, sockets) = (Instant::now(), bind_all(&config.listen).map_err(Error::from)?);
+        let (now, mut sockets) = (Instant::now(), Vec::new());
+        bind_all(&config.listen, &mut sockets).map_err(Error::from)?;
         let fixed_window = config.receive_window_bytes.map(|bytes| bytes as usize);
         let socket_bytes = sockets.iter().map(|socket| socket.receive_buffer_bytes).min().unwrap_or_default();
         let limits = Limits {
@@ -218,6 +225,7 @@ impl State {
             receive_window_bytes: fixed_window.unwrap_or(BASE_WINDOW_BYTES),
             unpaced_receive_window_bytes: fixed_window
                 .unwrap_or(socket_bytes.clamp(2 * PEER_FRAME_BYTES_MAX, BASE_WINDOW_BYTES)),
+            key_bytes_max: KEY_BYTES_MAX,
         };
         Ok(State {
             connection: Connection::new(now, limits)?,
@@ -233,21 +241,28 @@ impl State {
     }
 
     /// Starts ICE. A restart binds new sockets, since the device's addresses or its NAT's mappings may have changed.
-    pub(crate) fn start_gathering(&mut self, now: Instant) -> Result<(), LinkError> {
-        if std::mem::replace(&mut self.has_gathered, true) {
-            self.connection.release_relays(now);
-            self.flush(now);
-            self.streams.clear();
+    pub(crate) fn start_gathering(&mut self, now: Instant) {
+        let addresses = if std::mem::replace(&mut self.has_gathered, true) {
+            self.unfinished = None;
             self.lookups.clear();
-            self.sockets.clear();
-            self.sockets = bind_all(&self.config.listen).map_err(Error::from)?;
+            // Without new sockets the restart finds nothing, but the path in use may still work.
+            bind_all(&self.config.listen, &mut self.sockets).unwrap_or_default()
+        } else {
+            self.sockets.iter().map(|socket| socket.address).collect()
+        };
+        self.connection.start_ice(now, &addresses, &self.config.ice_servers);
+    }
+
+    /// Closes the sockets and streams that the connection has given up. A closed one has its last words to send.
+    fn close_unneeded(&mut self) {
+        if self.has_gathered && !self.connection.is_closed() {
+            self.sockets.retain(|socket| self.connection.needs_socket(socket.address));
+            self.streams.retain(|(id, _)| self.connection.needs_stream(*id));
         }
-        let addresses: Vec<_> = self.sockets.iter().map(|socket| socket.address).collect();
-        self.connection.start_ice(now, &addresses, &self.config.ice_servers)
     }
 
     /// Starts the background work that the connection asks for, and returns whether there was any.
-    fn start_requests(&mut self) -> bool {
+    fn start_requests(&mut self, now: Instant) -> bool {
         let mut has_started = false;
         while let Some(request) = self.connection.poll_request() {
             has_started = true;
@@ -271,7 +286,8 @@ impl State {
                         Lookup::LocalName(name, address)
                     }));
                 }
-                Request::OpenStream(id, endpoint) => self.streams.push((id, TurnStream::open(endpoint))),
+                Request::FindRoute(address) => self.connection.handle_route(now, find_route(address)),
+                Request::OpenStream(id, endpoint, at) => self.streams.push((id, TurnStream::open(endpoint, at))),
             }
         }
         has_started
@@ -303,7 +319,13 @@ impl State {
         });
         while let Poll::Ready(Some(lookup)) = self.lookups.poll_next_unpin(context) {
             match lookup {
-                Lookup::Server(id, addresses) => connection.handle_resolved(Instant::now(), id, &addresses),
+                Lookup::Server(id, addresses) => {
+                    connection.handle_resolved(
+                        Instant::now(),
+                        id,
+                        &Vec::from_iter(addresses.into_iter().map(find_route)),
+                    );
+                }
                 Lookup::LocalName(name, address) => connection.handle_local_name(&name, address),
             }
         }
@@ -342,11 +364,11 @@ impl State {
             written += bytes.len();
             match sent {
                 Ok(taken) => self.unfinished = (taken < bytes.len()).then_some((transmit, offset + taken)),
-                Err(error) if error.kind() == ErrorKind::WouldBlock && transmit.is_on_selected_path => {
+                Err(error) if error.kind() == ErrorKind::WouldBlock && transmit.may_wait => {
                     self.unfinished = Some((transmit, offset));
                     return false;
                 }
-                // The datagrams are lost, as they might be on the way. A path MTU probe that is too large ends here.
+                // The datagrams are lost, as they might be on the way. So are those that exceed the MTU.
                 Err(error) => {
                     tracing::trace!(%error, via = ?transmit.via, "cannot send");
                     if matches!(error.kind(), ErrorKind::NetworkUnreachable | ErrorKind::InvalidInput) {
@@ -359,9 +381,14 @@ impl State {
         true
     }
 
-    /// Sends the last datagrams before the sockets close.
-    fn flush(&mut self, now: Instant) {
-        self.unfinished = None;
-        self.write(now);
+    async fn finish_releases(mut self) {
+        let released = std::future::poll_fn(|context| {
+            if self.read(context) {
+                context.waker().wake_by_ref();
+            }
+            self.write(Instant::now());
+            if self.connection.has_allocations() { Poll::Pending } else { Poll::Ready(()) }
+        });
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, released).await;
     }
 }

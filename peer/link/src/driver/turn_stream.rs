@@ -1,6 +1,7 @@
 //! TURN over TCP and TLS (RFC 8656): connection setup and message framing, for networks that block UDP.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -38,9 +39,11 @@ static TLS_CONNECTOR: LazyLock<TlsConnector> = LazyLock::new(|| {
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Connects to a TURN server over TCP or TLS.
-pub(crate) async fn connect(server: &Endpoint) -> io::Result<Box<dyn Stream>> {
-    let stream = rockpool_os::connect(&server.to_string(), CONNECT_TIMEOUT).await?;
+/// Connects to a TURN server over TCP or TLS, or to the address `at` that it has redirected to. A proxy gets the name,
+/// which this host may be unable to resolve.
+pub(crate) async fn connect(server: &Endpoint, at: Option<SocketAddr>) -> io::Result<Box<dyn Stream>> {
+    let address = at.map_or_else(|| server.to_string(), |at| at.to_string());
+    let stream = rockpool_os::connect_via_proxy(&address, CONNECT_TIMEOUT).await?;
     stream.set_nodelay(true)?;
     if server.carrier != IceTransport::Tls {
         return Ok(Box::new(stream));
@@ -58,7 +61,7 @@ pub(super) struct TurnStream {
 
 impl TurnStream {
     /// Starts to connect. Messages can be sent at once.
-    pub(super) fn open(server: Endpoint) -> TurnStream {
+    pub(super) fn open(server: Endpoint, at: Option<SocketAddr>) -> TurnStream {
         let (outgoing, to_write) = mpsc::channel(MESSAGES_QUEUED_MAX);
         let (received, incoming) = mpsc::channel(MESSAGES_QUEUED_MAX);
         tokio::spawn(async move {
@@ -68,7 +71,7 @@ impl TurnStream {
             };
             tokio::select! {
                 () = abandoned => {}
-                outcome = forward(&server, to_write, &received) => if let Err(error) = outcome {
+                outcome = forward(&server, at, to_write, &received) => if let Err(error) = outcome {
                     tracing::info!(%error, server = server.url(), "the stream to a relay ended");
                 },
             }
@@ -83,15 +86,14 @@ impl TurnStream {
 
 async fn forward(
     server: &Endpoint,
+    at: Option<SocketAddr>,
     mut to_write: mpsc::Receiver<Vec<u8>>,
     received: &mpsc::Sender<Vec<u8>>,
 ) -> io::Result<()> {
-    let (reader, mut writer) = tokio::io::split(connect(server).await?);
+    let (reader, mut writer) = tokio::io::split(connect(server, at).await?);
     let writing = async {
         let (mut batch, mut bytes) = (Vec::new(), Vec::new());
         while to_write.recv_many(&mut batch, WRITE_MESSAGES_MAX).await > 0 {
-            // Drop the TURN client's retransmissions, which a reliable stream does not need.
-            batch.dedup();
             bytes.clear();
             for message in batch.drain(..) {
                 bytes.extend(message);

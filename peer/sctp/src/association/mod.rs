@@ -118,7 +118,7 @@ impl Association {
     pub fn handle_timeout(&mut self, now: Duration) {
         let now = self.observe(now);
         let waiting_since = self.retry.map(|retry| retry.since).or(self.silent_since);
-        if waiting_since.is_some_and(|since| now >= since + GIVE_UP_AFTER) {
+        if waiting_since.is_some_and(|since| now >= since + GIVE_UP_AFTER) || self.sender.is_stuck(now) {
             self.close(CloseReason::Timeout);
         } else if self.is_established() {
             self.sender.handle_timeout(now);
@@ -152,7 +152,7 @@ impl Association {
         let now = self.observe(now);
         let Message { stream, ppid, payload } = message;
         let unsent = self.unsent_bytes();
-        if !matches!(self.state, State::Listening | State::CookieWait | State::CookieEchoed | State::Established) {
+        if !self.accepts_messages() {
             return Err(SendError::Closed);
         } else if payload.is_empty() {
             return Err(SendError::Empty);
@@ -210,6 +210,12 @@ impl Association {
     /// Returns whether the handshake is complete and the association has not closed yet.
     pub fn is_established(&self) -> bool {
         !matches!(self.state, State::Listening | State::CookieWait | State::CookieEchoed | State::Closed)
+    }
+
+    /// Returns whether neither side has begun to close the association.
+    #[doc(hidden)]
+    pub fn accepts_messages(&self) -> bool {
+        matches!(self.state, State::Listening | State::CookieWait | State::CookieEchoed | State::Established)
     }
 
     pub fn is_closed(&self) -> bool {

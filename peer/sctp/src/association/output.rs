@@ -8,7 +8,7 @@ use crate::time::Micros;
 use crate::wire::{Control, Header, TLV_BYTES, Writer, kind};
 
 const MAX_GREETINGS: u32 = 10;
-/// The path MTU is probed only while this much waits to be sent. A link that carries only chat gains nothing from it.
+/// Sizes above the base are probed only while this much waits to be sent. Chat alone gains nothing from them.
 const PROBE_BACKLOG_BYTES: usize = 8 << 10;
 
 impl Association {
@@ -38,17 +38,14 @@ impl Association {
         if !self.is_established() {
             return None;
         }
-        if self.unsent_bytes() >= PROBE_BACKLOG_BYTES
-            && self.greeting.is_none()
-            && let Some(probe_bytes) = self.sender.mtu.poll_probe(now, self.sender.rtt.rto(0))
-        {
+        if let Some(probe_bytes) = self.poll_mtu_probe(now) {
             let value = Heartbeat { sent_at: now, probe_bytes }.encode();
             let mut writer = control_packet(&mut buffer[..probe_bytes], &Control { kind: kind::HEARTBEAT, value });
             writer.chunk(kind::PAD, 0, writer.room() - TLV_BYTES).fill(0);
             return Some(self.finish(writer));
         }
         // A SACK must get through even when large packets no longer do, so it shares only a packet of the base size.
-        let mut writer = Writer::new(&mut buffer[..self.sender.mtu.base_bytes()]);
+        let mut writer = Writer::new(&mut buffer[..self.sender.mtu.modest_bytes()]);
         self.receiver.write_sack(now, &mut writer);
         if writer.is_empty() {
             writer = Writer::new(&mut buffer[..self.sender.mtu.packet_bytes()]);
@@ -60,6 +57,16 @@ impl Association {
         // Writing may have split a chunk or abandoned a message, and the latter may have completed a shutdown.
         let chunk = self.poll_control(now)?;
         Some(self.finish_control(buffer, &chunk))
+    }
+
+    fn poll_mtu_probe(&mut self, now: Micros) -> Option<usize> {
+        let sender = &mut self.sender;
+        let is_busy =
+            sender.queue.unsent_bytes() >= PROBE_BACKLOG_BYTES || (sender.mtu.is_below_base() && sender.awaits_ack());
+        match sender.mtu.poll_trial() {
+            None if is_busy && self.greeting.is_none() => sender.mtu.poll_probe(now, sender.rtt.rto(0)),
+            trial => trial,
+        }
     }
 
     fn poll_control(&mut self, now: Micros) -> Option<Control> {

@@ -16,9 +16,12 @@ use scoreboard::Scoreboard;
 use crate::congestion::{Bbr, Delivery, Pacer};
 use crate::mtu::PathMtu;
 use crate::rtt::Rtt;
-use crate::time::Micros;
+use crate::time::{Micros, SECOND};
 use crate::wire::{Control, Init};
 use crate::{Config, Stats, serial};
+
+/// How long a chunk that fits no packet waits for the path MTU to rise again.
+const OVERSIZED_TIMEOUT: Micros = 5 * SECOND;
 
 pub(crate) struct Sender {
     pub(crate) queue: SendQueue,
@@ -49,6 +52,8 @@ pub(crate) struct Sender {
     forwarded: (u64, Micros),
     /// The parts of a retransmission that no longer fits into a packet.
     parts: VecDeque<Control>,
+    /// The packet size that such a retransmission needs if the peer takes no parts, and since when.
+    oversized: Option<(usize, Micros)>,
     counters: Stats,
 }
 
@@ -76,6 +81,7 @@ impl Sender {
             forward_tsn_due: false,
             forwarded: (0, 0),
             parts: VecDeque::new(),
+            oversized: None,
             counters: Stats::default(),
         }
     }
@@ -93,7 +99,7 @@ impl Sender {
     }
 
     pub(crate) fn handle_path_change(&mut self, now: Micros) {
-        self.mtu.restart(now);
+        self.mtu.restart();
         self.bbr = Bbr::new(self.mtu.packet_bytes());
         self.delivery = Delivery::default();
         self.path_changed_after = self.transmissions;
@@ -123,6 +129,12 @@ impl Sender {
 
     pub(crate) fn is_stream_drained(&self, stream: u16) -> bool {
         self.queue.is_sent_below(stream, self.board.tsns().start)
+    }
+
+    /// Returns whether a chunk can never be delivered, so that only a new association can go on.
+    pub(crate) fn is_stuck(&mut self, now: Micros) -> bool {
+        self.oversized.take_if(|(bytes, _)| *bytes <= self.mtu.packet_bytes() || self.board.is_empty());
+        self.oversized.is_some_and(|(_, since)| now >= since + OVERSIZED_TIMEOUT)
     }
 
     pub(crate) fn awaits_ack(&self) -> bool {

@@ -9,8 +9,6 @@ use crate::wire::Sack;
 
 /// The probes before a retransmission timeout. A probe costs one packet, and a spurious timeout up to a window.
 const TAIL_LOSS_PROBES: u32 = 2;
-/// The transmissions of one chunk in large packets, all lost, that suggest an MTU black hole.
-const BLACK_HOLE_TRANSMISSIONS: u32 = 3;
 
 /// A summary of the chunks that one SACK acknowledges for the first time.
 #[derive(Default)]
@@ -21,14 +19,14 @@ struct NewlyAcked {
     /// The send time of the latest chunk that was sent only once (Karn's rule).
     unambiguous_sent_at: Option<Micros>,
     spurious_bytes: usize,
-    large_packet: bool,
+    /// The size and the order of the largest packet that certainly arrived.
+    largest_packet: (u16, u64),
 }
 
 impl NewlyAcked {
     fn add(&mut self, chunk: &Sent, now: Micros, min_rtt: Micros) {
         let sent_at = chunk.send_state.sent_at;
         self.bytes += chunk.wire_bytes();
-        self.large_packet |= chunk.in_large_packet;
         // An ack sooner than any round trip is for an earlier transmission.
         let for_earlier = chunk.transmissions > 1 && now - sent_at < min_rtt;
         if for_earlier || chunk.state == State::Lost {
@@ -36,6 +34,7 @@ impl NewlyAcked {
         }
         if chunk.transmissions == 1 {
             self.unambiguous_sent_at = self.unambiguous_sent_at.max(Some(sent_at));
+            self.largest_packet = self.largest_packet.max((chunk.packet_bytes, chunk.order));
         }
         if !for_earlier && self.newest.is_none_or(|(order, _)| chunk.order > order) {
             self.newest = Some((chunk.order, chunk.send_state));
@@ -122,7 +121,7 @@ impl Sender {
                 self.counters.retransmission_timeouts += 1;
                 self.bbr.on_timeout();
             }
-            self.mtu.on_black_hole(now);
+            self.mtu.on_loss(now, now, self.mtu.packet_bytes());
         }
         self.expiries = self.expiries.saturating_add(1);
         self.restart_timer(now);
@@ -141,8 +140,8 @@ impl Sender {
         if let Some(rtt) = rtt {
             self.rtt.update(rtt);
         }
-        if acked.large_packet {
-            self.mtu.on_large_packet_acked(now);
+        if acked.largest_packet.1 > self.path_changed_after {
+            self.mtu.on_arrival(acked.largest_packet.0.into());
         }
         if let Some((order, sent)) = acked.newest {
             let longest = self.rtt.smoothed().filter(|_| late).unwrap_or(Micros::MAX);
@@ -159,9 +158,7 @@ impl Sender {
         self.rack.detect(now, &mut self.board, rtts, |chunk| {
             if chunk.order > self.path_changed_after {
                 self.bbr.on_loss(chunk.wire_bytes());
-            }
-            if chunk.in_large_packet && chunk.transmissions >= BLACK_HOLE_TRANSMISSIONS {
-                self.mtu.on_repeated_loss(now, chunk.send_state.sent_at);
+                self.mtu.on_loss(now, chunk.send_state.sent_at, chunk.packet_bytes.into());
             }
         });
     }

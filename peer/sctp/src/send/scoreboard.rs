@@ -32,8 +32,8 @@ pub(super) struct Sent {
     /// The position of the latest transmission among all transmissions. Times alone are equal within a batch.
     pub(super) order: u64,
     pub(super) transmissions: u32,
-    /// Whether the latest transmission was in a packet above the base size.
-    pub(super) in_large_packet: bool,
+    /// The length of its last packet, up to the end of this chunk.
+    pub(super) packet_bytes: u16,
 }
 
 impl Sent {
@@ -81,7 +81,7 @@ impl Scoreboard {
     /// Stores a fragment under the next TSN, in flight.
     pub(super) fn push(&mut self, fragment: Fragment) {
         let (state, send_state) = (State::InFlight, SendState::default());
-        let chunk = Sent { fragment, state, send_state, order: 0, transmissions: 0, in_large_packet: false };
+        let chunk = Sent { fragment, state, send_state, order: 0, transmissions: 0, packet_bytes: 0 };
         self.in_flight += chunk.wire_bytes();
         self.outstanding += chunk.fragment.payload.len();
         self.stored += chunk.fragment.payload.len();

@@ -84,8 +84,8 @@ impl Sender {
     }
 
     fn write_new(&mut self, now: Micros, writer: &mut Writer) -> Option<()> {
-        // Other stacks cannot take a chunk in parts, so their chunks must fit the base size, to which the MTU may fall.
-        let packet_bytes = if self.peer_is_own { self.mtu.packet_bytes() } else { self.mtu.base_bytes() };
+        // Other stacks cannot take a chunk in parts, so their chunks must fit the size to which the MTU may fall.
+        let packet_bytes = if self.peer_is_own { self.mtu.packet_bytes() } else { self.mtu.safe_bytes() };
         let chunk_room = packet_bytes - HEADER_BYTES - DATA_HEADER_BYTES;
         let room = writer.room().saturating_sub(DATA_HEADER_BYTES).min(chunk_room).min(self.new_data_room());
         if room < MIN_FRAGMENT_BYTES {
@@ -117,10 +117,13 @@ impl Sender {
         chunk.send_state = self.delivery.on_send(now, in_flight);
         if chunk.wire_bytes() <= writer.room() {
             chunk.data(tsn, flags).write(writer);
-        } else {
+            chunk.packet_bytes = writer.len() as u16;
+        } else if self.peer_is_own {
             self.parts.extend(chunk.data(tsn, flags).split(self.mtu.packet_bytes()));
+            chunk.packet_bytes = self.mtu.packet_bytes() as u16;
+        } else {
+            self.oversized.get_or_insert((HEADER_BYTES + chunk.wire_bytes(), now));
         }
-        chunk.in_large_packet = writer.len() > self.mtu.base_bytes();
         self.pacer.on_send(chunk.wire_bytes());
         // While the peer is silent, sending more must not put the timeout off.
         if self.deadline.is_none() {
@@ -147,7 +150,7 @@ impl Sender {
             room.max(MIN_FRAGMENT_BYTES)
         } else if self.board.is_empty() {
             // One chunk may always be in flight. It probes a closed window.
-            self.mtu.base_bytes() - HEADER_BYTES - DATA_HEADER_BYTES
+            self.mtu.modest_bytes() - HEADER_BYTES - DATA_HEADER_BYTES
         } else {
             0
         }

@@ -171,7 +171,7 @@ fn a_reset_waits_for_earlier_data_and_happens_once() {
 fn data_that_the_peer_drops_after_reporting_it_is_sent_again() {
     let mut peer = Peer::new();
     for _ in 0..2 {
-        peer.target.send(peer.now, message(0, vec![0; 1000]), SendOptions::default()).unwrap();
+        peer.target.send(peer.now, message(0, vec![0; 400]), SendOptions::default()).unwrap();
     }
     // A cumulative ack beyond what was sent is ignored.
     peer.send(&tlv([3, 0], &words(&[LOCAL + 100, 1 << 20, 0])));

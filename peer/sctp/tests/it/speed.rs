@@ -1,9 +1,9 @@
 //! Throughput, delay and fairness in virtual time. `--nocapture` prints the figures.
 
 use bytes::Bytes;
-use rockpool_sctp::{Config, Received, SendOptions};
+use rockpool_sctp::{Config, Received, Reliability, SendOptions};
 
-use crate::sim::{Cubic, Link, MS, SECOND, Sim, message};
+use crate::sim::{Cubic, Link, MS, SECOND, Sim, message, received};
 
 static BLOCK: [u8; 64 << 10] = [7; 64 << 10];
 
@@ -231,5 +231,47 @@ fn packets_follow_the_path_mtu_up_and_down() {
         sim.a.handle_path_change(sim.time());
         assert!(transfer(&mut sim, 3).mbit > 15.0);
         assert_eq!(sim.a.stats().packet_bytes, 1188);
+    }
+}
+
+#[test]
+fn paths_below_the_base_size_are_filled() {
+    for (mtu, disguised) in [(1250, false), (1200, true), (900, false), (576, false), (576, true)] {
+        let mut sim = own(Link { mtu, ..Link::lossy(10, 30, 5) });
+        if disguised {
+            sim.disguise();
+        }
+        assert!(transfer(&mut sim, 3).mbit > 1.0, "{mtu}: {:?}", sim.a.stats());
+        transfer(&mut sim, 5);
+        assert!(transfer(&mut sim, 2).report(&format!("MTU of {mtu}")).mbit > 7.0);
+        assert!((mtu - 85..=mtu - 65).contains(&sim.a.stats().packet_bytes), "{mtu}: {:?}", sim.a.stats());
+    }
+}
+
+#[test]
+fn single_messages_find_a_black_hole_even_if_they_are_never_retransmitted() {
+    for reliability in [Reliability::Reliable, Reliability::MaxRetransmits(0)] {
+        let mut sim = own(Link { mtu: 1000, ..Link::new(10, 30) });
+        sim.run_for(SECOND, |_| {});
+        for _ in 0..20 {
+            sim.send(message(0, &BLOCK[..1300]), SendOptions { unordered: true, reliability });
+            sim.run_for(100 * MS, |_| {});
+        }
+        assert!(received(&mut sim.b).len() >= 15, "{reliability:?}: {:?}", sim.a.stats());
+    }
+}
+
+/// Another stack takes no chunk in parts, so its association ends and leaves the rest to a new one.
+#[test]
+fn a_fall_far_below_the_base_size_never_stalls_a_transfer() {
+    for disguised in [false, true] {
+        let mut sim = own(Link::new(10, 30));
+        if disguised {
+            sim.disguise();
+        }
+        transfer(&mut sim, 1);
+        sim.link.mtu = 700;
+        sim.run_for(15 * SECOND, |sim| drop(received(&mut sim.b)));
+        assert_eq!((sim.a.unsent_bytes(), sim.b.is_closed()), (0, disguised));
     }
 }
