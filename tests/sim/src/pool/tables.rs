@@ -7,7 +7,7 @@
 //!   presence/D      epoch, pool + 1 or 0, account         a device is in at most one pool
 //!   lease/P         lease epoch, node or 0, incarnation   the coordinator's owner
 //!   report/P/D/A    when account A reported device D      three of them create suspended/P/D
-//!   beat/N          incarnation, heartbeat counter        advances while that incarnation hosts coordinators
+//!   beat/N          incarnation, heartbeat counter        advances with each challenge and its answer
 //! ```
 //!
 //! Each row is a few numbers. The production `rockpool_directory::ownership` makes all decisions on leases and
@@ -58,7 +58,7 @@ pub(super) enum Statement {
     Claim { me: Owner, pool: u64, hosted: Option<LeaseEpoch>, stopped: Option<Heartbeat> },
     /// Files an account's report against a device. All reports in a run have the same kind.
     Report { pool: u64, accused: usize, by: u64, cheat: Misbehaviour },
-    /// Advances a node's heartbeat.
+    /// Advances a node's heartbeat if it is challenged.
     Heartbeat { me: Owner },
     /// Lists the leases that a node's incarnation holds.
     HeldLease { me: Owner },
@@ -245,7 +245,7 @@ impl Statement {
                 Ok(TxnResult::Strikes(strikes))
             }
             Statement::Heartbeat { me } => {
-                if let Some(at) = read_heartbeat(&rows, me)? {
+                if let Some(at) = read_heartbeat(&rows, me)?.filter(|at| at.is_challenged()) {
                     rows.put(&format!("beat/{}", me.node), [incarnation_number(me), at.beat + 1])?;
                 }
                 Ok(TxnResult::Done)
@@ -333,6 +333,12 @@ fn claim_lease(
         None => None,
     };
     let holder = claim(me, hosted, before, stands, stopped);
+    if let LeaseOutcome::There(heartbeat) = holder
+        && let Some(challenged @ Heartbeat { owner, beat }) = heartbeat.challenge()
+    {
+        rows.put(&format!("beat/{}", owner.node), [incarnation_number(owner), beat])?;
+        return Ok(TxnResult::LeaseOutcome(LeaseOutcome::There(challenged)));
+    }
     if let LeaseOutcome::Taken { lease_epoch, .. } = holder {
         if read_heartbeat(rows, me)?.is_none() {
             rows.put(&format!("beat/{}", me.node), [incarnation_number(me), 1])?;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::time::Duration;
 
 use rockpool_base::{Now, Time, TimerTable};
 use rockpool_proto::{ChangeNumber, LeaseEpoch, PoolId};
@@ -11,6 +12,8 @@ use super::{HEARTBEAT_INTERVAL, LEASE_DURATION};
 /// Within this many heartbeats, about a minute, every lease is read even if its pool was not marked as changed. That
 /// catches changes by hand.
 const HEARTBEATS_PER_AUDIT: usize = 150;
+/// Requests for a written heartbeat that are due within this time share one.
+const WRITE_SLACK: Duration = Duration::from_secs(5);
 
 /// A coordinator lease that this node holds, as stored in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +53,8 @@ pub enum Input {
 /// An action that the lease manager requests from its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Advance the heartbeat, then read the leases that this node holds. A reply later than [`LEASE_DURATION`] counts
-    /// as no reply.
+    /// Advance the heartbeat if it is challenged, then read the leases that this node holds. A reply later than
+    /// [`LEASE_DURATION`] counts as no reply.
     Beat,
     /// Reload a pool's member list and pass it to the coordinator.
     Refresh { pool: PoolId },
@@ -68,7 +71,7 @@ pub enum Output {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
     Heartbeat,
-    /// The last successfully written heartbeat is too old.
+    /// The last successful heartbeat is too old.
     LeaseExpired,
 }
 
@@ -92,6 +95,8 @@ pub struct LeaseManager {
     heartbeat_started: Option<Time>,
     /// The pool at which the audit of all leases goes on.
     audit_from: Option<PoolId>,
+    /// When the heartbeat is written without a challenge, in ascending order.
+    writes_due: VecDeque<Time>,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output>,
 }
@@ -159,6 +164,21 @@ impl LeaseManager {
     pub fn handle_partial_reply(&mut self, now: Now, leases: &BTreeMap<PoolId, Option<HeldLease>>) {
         self.handle_heartbeat_reply(now, Some(|pool: PoolId| leases.get(&pool).copied()));
         self.stop_timers_if_idle();
+    }
+
+    /// Asks for a written heartbeat soon after `at`, as a record that this node was alive then.
+    #[doc(hidden)]
+    pub fn request_write(&mut self, at: Time) {
+        if !self.coordinators.is_empty() && self.writes_due.back().is_none_or(|last| *last < at) {
+            self.writes_due.push_back(at.after(WRITE_SLACK));
+        }
+    }
+
+    /// Returns whether this [`Output::Beat`] must write even without a challenge.
+    #[doc(hidden)]
+    pub fn take_due_write(&mut self, now: Time) -> bool {
+        let due = self.writes_due.partition_point(|at| *at <= now);
+        self.writes_due.drain(..due).count() > 0
     }
 
     fn stop_timers_if_idle(&mut self) {

@@ -9,12 +9,14 @@
 //!   LeaseManager:  Beat ──► Beaten(held leases) ──► Close lost ones, Refresh changed ones ──► [wait] ──► Beat
 //! ```
 //!
-//! A node advances one heartbeat for all its coordinators. Clocks are never compared across nodes: a node that wants to
-//! take over times the heartbeat with its own clock. Any node may acquire a lease whose owner has restarted (a new
+//! A node has one heartbeat for all its coordinators. It advances only when another node challenges it, so an idle cluster
+//! writes nothing. Clocks are never compared across nodes: the challenger times the answer with its own clock.
+//!
+//! Any node may acquire a lease whose owner has restarted (a new
 //! incarnation), has shut down cleanly (no heartbeat), or has not advanced its heartbeat while monitored. Each change
 //! of owner increments the lease epoch, which devices use to order the rosters of two owners. If an owner that was
 //! presumed dead is alive, the higher epoch fences it until it notices, either at its next heartbeat or after failing
-//! to write one for [`LEASE_DURATION`].
+//! to reach the database for [`LEASE_DURATION`].
 
 mod claim;
 mod lease_manager;
@@ -33,9 +35,9 @@ pub use monitor::{ConnectFailure, HeartbeatMonitor};
 #[doc(hidden)]
 pub use crate::aliases::ownership::*;
 
-/// Interval at which an owner advances its heartbeat and checks its pools for changes.
+/// Interval at which an owner answers a challenge, if there is one, and checks its pools for changes.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
-/// An owner that cannot write a heartbeat for this long closes its coordinators.
+/// An owner that cannot reach the database for this long closes its coordinators.
 pub const LEASE_DURATION: Duration = Duration::from_secs(5);
 /// A node that does not respond is presumed dead once its heartbeat has been unchanged for this long.
 pub const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1_200);
@@ -57,4 +59,18 @@ pub struct Heartbeat {
     pub owner: Owner,
     /// Counter that increases while the owner is alive.
     pub beat: u64,
+}
+
+impl Heartbeat {
+    /// Returns whether the owner must advance the counter to show that it is alive. An even value means that.
+    #[doc(hidden)]
+    pub fn is_challenged(self) -> bool {
+        self.beat.is_multiple_of(2)
+    }
+
+    /// Returns the value that a node must store before it monitors this heartbeat, unless that is stored already.
+    #[doc(hidden)]
+    pub fn challenge(self) -> Option<Heartbeat> {
+        (!self.is_challenged()).then(|| Heartbeat { beat: self.beat.wrapping_add(1), ..self })
+    }
 }

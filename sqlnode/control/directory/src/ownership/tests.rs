@@ -156,3 +156,14 @@ fn heartbeats_read_new_and_marked_pools_and_a_few_others_in_turn() {
     manager.handle_input(now_at_ms(0), Input::Told { pool: changed, lease_epoch, change_number: ChangeNumber(5) });
     assert_eq!(beat(&mut manager, &[]).1, []);
 }
+
+#[test]
+fn requests_for_written_heartbeats_are_merged_and_never_served_early() {
+    let mut manager = LeaseManager::default();
+    manager.handle_input(now_at_ms(0), Input::Opened { pool: POOL, lease_epoch: LeaseEpoch(1) });
+    for second in [60, 61, 65, 66] {
+        manager.request_write(now_at_ms(second * 1_000).time);
+    }
+    let written: Vec<_> = (0..200).filter(|second| manager.take_due_write(now_at_ms(second * 1_000).time)).collect();
+    assert_eq!(written, [65, 71]);
+}

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rockpool_base::Now;
-use rockpool_directory::coordinator::{ConnectionId, DisconnectKind, Identity, Output, SeatClaim};
+use rockpool_directory::coordinator::{
+    ConnectionId, DisconnectKind, Identity, OVERLOAD_SILENCE_TIMEOUT, Output, SeatClaim,
+};
 use rockpool_proto::meta::v1::FromCluster;
 use rockpool_proto::{DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
 use tokio::sync::{mpsc, oneshot};
@@ -240,4 +242,7 @@ async fn record_departure(coordinators: &Coordinators, now_us: i64, departure: D
         // If the departure cannot be recorded, the device's next connection will close its presence interval.
         tracing::warn!(target: log_targets::HOST, %device, %error, "the end of a presence could not be recorded");
     }
+    // A later heartbeat shows that the other devices outstayed this one, and so can't have missed its messages.
+    let proven_at = coordinators.now().time.after(OVERLOAD_SILENCE_TIMEOUT);
+    coordinators.shared.lease_manager.lock().request_write(proven_at);
 }

@@ -123,7 +123,7 @@ impl Coordinators {
     /// Tells the streams that a node which does not answer has failed, if its heartbeat has stopped too. A node that is
     /// only slow keeps its routes, since opening them all again would add to its load.
     async fn end_routes_if_failed(&self, node: NodeId, peer: &Peer) {
-        let read = self.database().transaction(|tx| leases::latest_heartbeat(tx, node));
+        let read = self.database().transaction(|tx| leases::challenge_node(tx, node));
         let heartbeat = match timeout(ISOLATION_TIMEOUT, read).await {
             Ok(Ok(heartbeat)) => heartbeat,
             Ok(Err(_)) => return,

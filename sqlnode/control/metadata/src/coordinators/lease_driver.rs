@@ -103,10 +103,13 @@ impl Coordinators {
         }
     }
 
-    /// Advances the heartbeat, and passes the leases to the state machine. Returns the marks that were read.
+    /// Advances the heartbeat if needed, and passes the leases to the state machine. Returns the marks that were read.
     async fn renew_leases(&self) -> Result<Vec<pool_changes::Mark>, DbError> {
         let (database, me) = (self.database(), self.shared.me);
-        database.transaction(|tx| leases::heartbeat(tx, me)).await?;
+        let is_due = self.shared.lease_manager.lock().take_due_write(self.now().time);
+        let must_write = is_due || !database.has_cluster_version(leases::CHALLENGES_FROM);
+        let beat = if must_write { leases::heartbeat } else { leases::answer_challenge };
+        database.transaction(|tx| beat(tx, me)).await?;
         if !database.has_cluster_version(pool_changes::COMPLETE_FROM) {
             let held = database.transaction(|tx| leases::held_leases(tx, me)).await?;
             self.drive_leases(Input::Beaten(Some(held)));

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   meta.coordinator_leases   pool -> node, incarnation, lease epoch   written when the owner changes
-//!   meta.coordinators         node -> incarnation, heartbeat           written at every heartbeat of a node that owns pools
+//!   meta.coordinators         node -> incarnation, heartbeat           written by a challenge, and by its answer
 //! ```
 //!
 //! Heartbeats update one row per node, not one per pool.
@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 
 use rockpool_directory::ownership::{self, Heartbeat, HeldLease, Incarnation, Lease, LeaseOutcome, Owner};
-use rockpool_proto::{ChangeNumber, LeaseEpoch, NodeId, PoolId};
+use rockpool_proto::{ChangeNumber, ClusterVersion, LeaseEpoch, NodeId, PoolId};
 
 use super::restrictions::{self, Subject};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
@@ -18,8 +18,12 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 #[doc(hidden)]
 pub use crate::aliases::leases::*;
 
+/// The cluster version from which every node challenges a heartbeat before it times it.
+pub(crate) const CHALLENGES_FROM: ClusterVersion = ClusterVersion(8);
+
 /// Finds the owner of a pool's coordinator, and takes ownership if there is none. `hosted` is the lease epoch under
-/// which this node already hosts it, and `stopped` is an owner's heartbeat that was seen to stall.
+/// which this node already hosts it, and `stopped` is an owner's heartbeat that was seen to stall. Another
+/// owner's heartbeat is challenged.
 pub fn claim(
     tx: &mut Tx<'_>,
     me: Owner,
@@ -37,7 +41,11 @@ pub fn claim(
         None => Lease { owner: None, epoch: LeaseEpoch(super::restore::epoch_floor(tx)?) },
     };
     let holder = ownership::claim(me, hosted, Some(stored), beat, stopped);
-    let LeaseOutcome::Taken { lease_epoch, .. } = holder else { return Ok(holder) };
+    let lease_epoch = match holder {
+        LeaseOutcome::Here => return Ok(holder),
+        LeaseOutcome::There(heartbeat) => return challenge(tx, heartbeat).map(LeaseOutcome::There),
+        LeaseOutcome::Taken { lease_epoch, .. } => lease_epoch,
+    };
     ensure_heartbeat_row(tx, me)?;
     if beat.is_some() {
         // The previous owner may only have been presumed dead.
@@ -96,11 +104,24 @@ fn read_heartbeat(tx: &mut Tx<'_>, owner: Owner) -> Result<Option<(Heartbeat, i6
     }
 }
 
-/// Returns the heartbeat of a node's latest incarnation, or `None` if that has stopped cleanly.
-pub(crate) fn latest_heartbeat(tx: &mut Tx<'_>, node: NodeId) -> Result<Option<Heartbeat>, DbError> {
+/// Makes an owner advance its heartbeat, and returns the value at which that stays if the owner is dead.
+fn challenge(tx: &mut Tx<'_>, heartbeat: Heartbeat) -> Result<Heartbeat, DbError> {
+    let Some(challenged) = heartbeat.challenge() else { return Ok(heartbeat) };
+    let params = [count(challenged.owner.node.0), count(challenged.beat)];
+    tx.execute("UPDATE meta.coordinators SET beat = $2 WHERE node_id = $1", &params).map(|_| challenged)
+}
+
+/// Advances this incarnation's heartbeat if another node waits for that.
+pub(crate) fn answer_challenge(tx: &mut Tx<'_>, me: Owner) -> Result<(), DbError> {
+    if read_heartbeat(tx, me)?.is_some_and(|(beat, _)| beat.is_challenged()) { heartbeat(tx, me) } else { Ok(()) }
+}
+
+/// Challenges and returns the heartbeat of a node's latest incarnation, or `None` if that has stopped cleanly.
+pub(crate) fn challenge_node(tx: &mut Tx<'_>, node: NodeId) -> Result<Option<Heartbeat>, DbError> {
     let row = tx.query_opt("SELECT incarnation, beat FROM meta.coordinators WHERE node_id = $1", &[count(node.0)])?;
     let Some(row) = row else { return Ok(None) };
-    Ok(Some(Heartbeat { owner: Owner { node, incarnation: Incarnation(row.uuid(0)?) }, beat: row.count(1)? }))
+    let owner = Owner { node, incarnation: Incarnation(row.uuid(0)?) };
+    challenge(tx, Heartbeat { owner, beat: row.count(1)? }).map(Some)
 }
 
 /// Returns the time of the last heartbeat of a pool coordinator's owner, by its own clock, or `None` if that
@@ -124,12 +145,12 @@ fn ensure_heartbeat_row(tx: &mut Tx<'_>, me: Owner) -> Result<(), DbError> {
     Ok(())
 }
 
-/// Increments this incarnation's heartbeat counter. It touches only its own row: reading pools too would conflict with
-/// every pool change, so a client that changes many pools could block the heartbeat.
+/// Advances this incarnation's heartbeat to the next unchallenged value. It touches only its own row: reading pools too
+/// would conflict with every pool change, so a client that changes many pools could block the heartbeat.
 pub fn heartbeat(tx: &mut Tx<'_>, me: Owner) -> Result<(), DbError> {
     let now = time(tx.now_us());
     tx.execute(
-        "UPDATE meta.coordinators SET beat = beat + 1, beat_at = $3 WHERE node_id = $1 AND incarnation = $2",
+        "UPDATE meta.coordinators SET beat = beat + 1 + beat % 2, beat_at = $3 WHERE node_id = $1 AND incarnation = $2",
         &[count(me.node.0), uuid(&me.incarnation.0), now],
     )?;
     Ok(())
