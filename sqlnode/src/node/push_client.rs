@@ -8,12 +8,14 @@ use bytes::Bytes;
 use http_body_util::Empty;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use rockpool_cluster::config::WebUrl;
 use rockpool_metadata::web_push::{PushSettings, PushTransport};
+use rockpool_os::ProxyConnector;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const CONNECTOR: ProxyConnector = ProxyConnector(Duration::from_secs(5));
+/// It leaves time for a slow name lookup, and for a direct connection after the proxy has failed.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the settings for Web Push. The web app's URL serves as the operator's contact.
@@ -24,14 +26,14 @@ pub(super) fn push_settings(more_services: &[WebUrl], web_url: Option<&WebUrl>) 
     settings
 }
 
-type HttpsClient = Client<HttpsConnector<HttpConnector>, Empty<Bytes>>;
+type HttpsClient = Client<HttpsConnector<ProxyConnector>, Empty<Bytes>>;
 
 /// Its clients are built on first use, since a host that sends no pushes may lack trusted certificates.
 #[derive(Default)]
 struct PushClient {
     secure: OnceLock<Result<HttpsClient, String>>,
     /// For a service on loopback, the only place where the settings allow `http`.
-    plain: OnceLock<Client<HttpConnector, Empty<Bytes>>>,
+    plain: OnceLock<Client<ProxyConnector, Empty<Bytes>>>,
 }
 
 fn client_builder() -> hyper_util::client::legacy::Builder {
@@ -51,11 +53,11 @@ impl PushTransport for PushClient {
                 let provider = rustls::crypto::ring::default_provider();
                 let tls = HttpsConnectorBuilder::new().with_provider_and_platform_verifier(provider);
                 let tls = tls.map_err(|error| format!("no trusted certificates: {error}"))?;
-                Ok(client_builder().build(tls.https_only().enable_http1().build()))
+                Ok(client_builder().build(tls.https_only().enable_http1().wrap_connector(CONNECTOR)))
             });
             client.as_ref().map_err(String::clone)?.request(request)
         } else {
-            self.plain.get_or_init(|| client_builder().build_http()).request(request)
+            self.plain.get_or_init(|| client_builder().build(CONNECTOR)).request(request)
         };
         let response = tokio::time::timeout(REQUEST_TIMEOUT, response).await.map_err(|_| "timed out".to_owned())?;
         response.map(|response| response.status().as_u16()).map_err(|error| {

@@ -16,7 +16,7 @@ use std::time::{Duration, SystemTime};
 use crate::log_target;
 use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState};
 use opentelemetry::{InstrumentationScope, KeyValue, Value};
-use opentelemetry_otlp::{SpanExporter, WithExportConfig};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use tokio::sync::mpsc;
@@ -64,7 +64,10 @@ impl Tracer {
         node: String,
         stop: CancellationToken,
     ) -> Result<(Tracer, impl Future<Output = ()> + use<>), String> {
-        let exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint).with_timeout(EXPORT_TIMEOUT);
+        let endpoint =
+            tonic::transport::Endpoint::from_shared(endpoint.to_owned()).map_err(|error| error.to_string())?;
+        let channel = endpoint.connect_with_connector_lazy(rockpool_os::Connector(EXPORT_TIMEOUT));
+        let exporter = SpanExporter::builder().with_tonic().with_channel(channel).with_timeout(EXPORT_TIMEOUT);
         let mut exporter = exporter.build().map_err(|error| error.to_string())?;
         let resource = Resource::builder().with_service_name(SERVICE_NAME).with_attributes([
             KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),

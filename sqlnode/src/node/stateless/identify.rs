@@ -57,11 +57,11 @@ pub(in crate::node) async fn establish_identity(
     established.map_err(explain)
 }
 
-/// Refuses wrong settings at once, so that they are not remembered. An outage is waited for later.
+/// Refuses wrong settings at once, so that they are not remembered. Whatever may pass is waited for later.
 async fn check_before_resuming(store: &ExternalStore, identity: Identity) -> Result<(), StartError> {
     match store.check_servers().await {
         Ok(()) => {}
-        Err(ConnectError::Unavailable(_)) => return Ok(()),
+        Err(ConnectError::Unavailable(_) | ConnectError::Unfit(_)) => return Ok(()),
         Err(error) => return Err(connect_error(error)),
     }
     let found = record::inspect(store).await;

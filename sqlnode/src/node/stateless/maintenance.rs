@@ -42,6 +42,7 @@ async fn serve(context: &NodeContext, store: &ExternalStore) -> Result<Infallibl
     tokio::select! {
         failure = follow_cluster(context, store) => Err(failure),
         never = maintain_tables(context) => Ok(never),
+        never = confirm_writes_forever(store) => Ok(never),
         never = delete_old_outcomes_forever(store) => Ok(never),
     }
 }
@@ -61,6 +62,7 @@ async fn finish_startup(context: &NodeContext, store: &ExternalStore) -> Result<
     let verifier = roles::new_verifier(&context.database, &context.root_password.current()).map_err(DbError::from)?;
     let prepare = || prepare_database(&context.database, cluster_id, own, &verifier);
     retry_until_majority(context, "its system tables", prepare).await?;
+    retry_until_majority(context, "a first write", || store.confirm_writes()).await?;
     open_services(context).await
 }
 
@@ -106,6 +108,15 @@ async fn refresh_record(context: &NodeContext, store: &ExternalStore) -> Result<
     Ok(if is_retired && context.table.tls().authority == used { Trust::Retired } else { Trust::Current })
 }
 
+async fn confirm_writes_forever(store: &ExternalStore) -> Infallible {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if let Err(error) = store.confirm_writes().await {
+            tracing::debug!(%error, "the node is not ready until a write is committed");
+        }
+    }
+}
+
 async fn delete_old_outcomes_forever(store: &ExternalStore) -> Infallible {
     loop {
         sleep(OUTCOME_SWEEP_INTERVAL).await;
@@ -117,7 +128,7 @@ async fn delete_old_outcomes_forever(store: &ExternalStore) -> Infallible {
 
 pub(in crate::node) async fn check_readiness(store: &ExternalStore, within: Duration) -> ReadyState {
     match timeout(within, store.report(record::read)).await {
-        Ok(Ok(_)) => ReadyState::Ready,
+        Ok(Ok(_)) => store.problem().map_or(ReadyState::Ready, ReadyState::NotReady),
         Ok(Err(error)) => ReadyState::NotReady(error.to_string()),
         Err(_) => ReadyState::NotReady(store.problem().unwrap_or_else(|| "the database does not answer".to_owned())),
     }

@@ -34,6 +34,6 @@ pub(super) fn explain(error: StartError) -> StartError {
 pub(super) fn connect_error(error: ConnectError) -> StartError {
     match error {
         ConnectError::Unavailable(why) => StartError::Unreachable(why),
-        ConnectError::Misconfigured(why) => ConfigError::Combination(why).into(),
+        ConnectError::Misconfigured(why) | ConnectError::Unfit(why) => ConfigError::Combination(why).into(),
     }
 }

@@ -1,6 +1,6 @@
 //! Failures of the database, in which no acknowledged write may be lost or doubled.
 
-use crate::support::{DEADLINE, pools, run, sign_up, start_node};
+use crate::support::{DEADLINE, pools, run, set, sign_up, start_node, stop, wait_until_unready};
 use anyhow::{Context, Result, anyhow, ensure};
 use rockpool_e2e::node::http_get;
 use rockpool_e2e::{Device, Postgres, wait_until};
@@ -86,19 +86,50 @@ fn nodes_wait_for_the_database_and_say_so() -> Result<()> {
     let mut node = start_node(folder.path(), "node", &postgres, None)?;
     let ann = sign_up(folder.path(), "ann", &node)?;
     ann.must(&["pool", "create", "reef"])?;
-    let http = node.http.clone();
-    let wait_until_unready = || {
-        let is_unready = |(status, why): &(u16, String)| *status != 200 && why.contains("database can't be used");
-        wait_until("/ready to fail", DEADLINE, || http_get(&http, "/ready").ok().filter(is_unready))
-    };
     postgres.crash(0)?;
-    wait_until_unready()?;
+    wait_until_unready(&node, "database can't be used")?;
     ensure!(run(&node, &["status"], 4)?.contains("disconnected"));
     node.kill9()?;
     node.start(None)?;
-    wait_until_unready()?;
+    wait_until_unready(&node, "database can't be used")?;
     postgres.restart(0)?;
     node.wait_ready()?;
     assert_eq!(pools(&ann)?, ["reef"]);
+    Ok(())
+}
+
+#[test]
+fn a_node_is_ready_only_while_the_synchronous_standby_confirms_writes() -> Result<()> {
+    let (folder, postgres) = (tempfile::tempdir()?, Postgres::start(1)?);
+    let mut node = start_node(folder.path(), "node", &postgres, None)?;
+    // The standby stays connected, as an asynchronous one.
+    set(&postgres, "synchronous_standby_names", "absent")?;
+    wait_until_unready(&node, "does not confirm")?;
+    run(&node, &["status"], 4)?;
+
+    set(&postgres, "synchronous_standby_names", "")?;
+    node.kill9()?;
+    node.start(None)?;
+    wait_until_unready(&node, "synchronous_standby_names is empty")?;
+    set(&postgres, "synchronous_standby_names", "*")?;
+    node.wait_ready()?;
+    node.token().map(drop)
+}
+
+#[test]
+fn a_start_runs_only_needed_schema_changes_and_those_under_a_lock_timeout() -> Result<()> {
+    let (folder, postgres) = (tempfile::tempdir()?, Postgres::start(0)?);
+    let mut node = start_node(folder.path(), "node", &postgres, None)?;
+    stop(&mut node)?;
+    let record_changes = "
+        DROP INDEX meta.push_subscriptions_by_account;
+        CREATE TABLE public.changes (tag text, lock_timeout text);
+        CREATE FUNCTION record() RETURNS event_trigger LANGUAGE plpgsql SECURITY DEFINER
+            AS $$ BEGIN INSERT INTO public.changes VALUES (tg_tag, current_setting('lock_timeout')); END $$;
+        CREATE EVENT TRIGGER record ON ddl_command_start EXECUTE FUNCTION record()";
+    postgres.sql(0, "rockpool", record_changes)?;
+    node.start(None)?;
+    node.wait_ready()?;
+    assert_eq!(postgres.sql(0, "rockpool", "TABLE public.changes")?, "CREATE INDEX|250ms");
     Ok(())
 }

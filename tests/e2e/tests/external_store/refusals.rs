@@ -1,21 +1,8 @@
 //! Settings and databases with which a node must not start.
 
-use crate::support::{DEADLINE, assert_start_refused, start_node, stop};
+use crate::support::{DEADLINE, assert_start_refused, flags_with, set, start_node, stop, wait_until_unready};
 use anyhow::{Result, ensure};
 use rockpool_e2e::{Node, Postgres, wait_until};
-
-/// Returns the flags for `postgres`, with `flag` in place of the one of its name.
-fn flags_with(postgres: &Postgres, flag: &str) -> Vec<String> {
-    let name = |flag: &str| flag.split('=').next().map(str::to_owned);
-    let others = postgres.node_flags().into_iter().filter(|other| name(other) != name(flag));
-    others.chain([flag.to_owned()]).collect()
-}
-
-fn set_fsync(postgres: &Postgres, value: &str) -> Result<()> {
-    postgres.sql(0, "postgres", &format!("ALTER SYSTEM SET fsync = {value}"))?;
-    postgres.sql(0, "postgres", "SELECT pg_reload_conf()")?;
-    wait_until("the new setting", DEADLINE, || (postgres.sql(0, "postgres", "SHOW fsync").ok()? == value).then_some(()))
-}
 
 #[test]
 fn a_server_that_can_lose_commits_is_refused_at_the_start_and_later() -> Result<()> {
@@ -25,16 +12,18 @@ fn a_server_that_can_lose_commits_is_refused_at_the_start_and_later() -> Result<
     assert_start_refused(&other, &replicated, 2, "synchronous_standby_names is empty")?;
 
     let mut node = start_node(folder.path(), "node", &postgres, None)?;
-    set_fsync(&postgres, "off")?;
+    set(&postgres, "fsync", "off")?;
     wait_until("the refusal", DEADLINE, || {
         node.status().ok()?["members"][0]["store"]["problem"].as_str()?.contains("fsync is off").then_some(())
     })?;
-    set_fsync(&postgres, "on")?;
+    set(&postgres, "fsync", "on")?;
     node.wait_ready()?;
 
     stop(&mut node)?;
-    set_fsync(&postgres, "off")?;
-    assert_start_refused(&node, &[], 2, "fsync is off")?;
+    set(&postgres, "fsync", "off")?;
+    node.start(None)?;
+    wait_until_unready(&node, "fsync is off")?;
+    stop(&mut node)?;
     node.start_with(&["--store-durability=unchecked".to_owned()], None)?;
     node.wait_ready()
 }

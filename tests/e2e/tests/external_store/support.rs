@@ -1,8 +1,9 @@
 //! Helpers for nodes, devices and their refusals.
 
 use anyhow::{Context, Result, ensure};
+use rockpool_e2e::node::http_get;
 use rockpool_e2e::process::binary;
-use rockpool_e2e::{Device, Node, Postgres, Process};
+use rockpool_e2e::{Device, Node, Postgres, Process, wait_until};
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command;
@@ -91,4 +92,23 @@ pub(crate) fn log_in_as_root(node: &Node) -> Result<String> {
     let login = serde_json::json!({ "role": "root", "password": pgpass.trim().rsplit(':').next() });
     let reply = console(node, "POST /api/login", "", &login.to_string())?;
     Ok(reply["ticket"].as_str().context("a ticket")?.to_owned())
+}
+
+/// Returns the flags for `postgres`, with `flag` in place of the one of its name.
+pub(crate) fn flags_with(postgres: &Postgres, flag: &str) -> Vec<String> {
+    let name = |flag: &str| flag.split('=').next().map(str::to_owned);
+    let others = postgres.node_flags().into_iter().filter(|other| name(other) != name(flag));
+    others.chain([flag.to_owned()]).collect()
+}
+
+/// Changes a setting of the first server, and waits until it has reloaded its files.
+pub(crate) fn set(postgres: &Postgres, name: &str, value: &str) -> Result<()> {
+    postgres.sql(0, "postgres", &format!("ALTER SYSTEM SET {name} = '{value}'"))?;
+    postgres.sql(0, "postgres", "SELECT pg_reload_conf()")?;
+    wait_until(name, DEADLINE, || (postgres.sql(0, "postgres", &format!("SHOW {name}")).ok()? == value).then_some(()))
+}
+
+pub(crate) fn wait_until_unready(node: &Node, cause: &str) -> Result<()> {
+    let is_unready = |(status, why): &(u16, String)| *status != 200 && why.contains(cause);
+    wait_until(cause, DEADLINE, || http_get(&node.http, "/ready").ok().filter(is_unready)).map(drop)
 }

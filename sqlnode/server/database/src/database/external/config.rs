@@ -3,8 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
+use std::time::Duration;
 
-use tokio_postgres::config::Host;
+use percent_encoding::percent_decode_str;
+use tokio_postgres::config::{Host, SslMode};
 use zeroize::Zeroizing;
 
 use crate::address::is_loopback;
@@ -13,6 +15,26 @@ const URL_EXPECTED: &str = "postgres://USER@HOST:PORT/DATABASE is expected, or `
 const PASSWORD_REFUSED: &str = "the URL must not hold a password, because it is shown and remembered; use \
                                 --store-password-file or ROCKPOOL_STORE_PASSWORD";
 const DEFAULT_PORT: u16 = 5432;
+const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const UNKNOWN_PARAMETER: &str = "the URL's parameters may be host, port, user, dbname, options, application_name, \
+    connect_timeout, target_session_attrs, channel_binding, sslmode, sslrootcert, sslcert, sslkey and sslnegotiation";
+/// The parameters that `tokio_postgres` reads as libpq does.
+const PASSED_PARAMETERS: [&str; 7] =
+    ["user", "dbname", "options", "application_name", "connect_timeout", "channel_binding", "sslnegotiation"];
+/// Parameters for what the node decides itself. None of them asks for protection.
+const IGNORED_PARAMETERS: [&str; 11] = [
+    "client_encoding",
+    "fallback_application_name",
+    "keepalives",
+    "keepalives_count",
+    "keepalives_idle",
+    "keepalives_interval",
+    "load_balance_hosts",
+    "sslcompression",
+    "sslsni",
+    "tcp_user_timeout",
+    "krbsrvname",
+];
 
 /// Where a node stores the metadata.
 #[derive(Clone, Debug)]
@@ -75,11 +97,62 @@ impl StorePassword {
 pub struct StoreUrl {
     text: String,
     pub(super) servers: Vec<Server>,
-    pub(super) user: Option<String>,
-    pub(super) database: String,
-    pub(super) options: Option<String>,
-    /// The CAs to trust in place of the system's.
-    pub(super) root_certificate: Option<PathBuf>,
+    /// The user, the database and the session's options.
+    pub(super) login: Box<tokio_postgres::Config>,
+    pub(super) tls: TlsSettings,
+}
+
+impl StoreUrl {
+    /// Returns the deadline for each step of connecting to one server: TCP, login and the first checks.
+    pub(super) fn connect_timeout(&self) -> Duration {
+        self.login.get_connect_timeout().copied().unwrap_or(DEFAULT_CONNECT_TIMEOUT)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct TlsSettings {
+    mode: Option<SslMode>,
+    names_system_roots: bool,
+    /// With `roots`, the server's certificate need not name the host.
+    pub(super) ignores_name: bool,
+    /// The certificates to trust in place of the system's CAs.
+    pub(super) roots: Option<PathBuf>,
+    pub(super) certificate: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
+}
+
+impl TlsSettings {
+    fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
+        let path = || match value.starts_with('/') {
+            true => Ok(Some(PathBuf::from(value))),
+            false => Err(format!("{name} is an absolute path")),
+        };
+        match (name, value) {
+            ("sslmode", "disable") => self.mode = Some(SslMode::Disable),
+            ("sslmode", "allow" | "prefer") => (self.mode, self.ignores_name) = (Some(SslMode::Prefer), true),
+            // libpq verifies less under `require`, but existing nodes rely on the full check.
+            ("sslmode", "require" | "verify-ca" | "verify-full") => {
+                (self.mode, self.ignores_name) = (Some(SslMode::Require), value == "verify-ca");
+            }
+            ("sslmode", _) => return Err("sslmode is verify-full, verify-ca, require, prefer or disable".to_owned()),
+            ("sslrootcert", "system") => (self.roots, self.names_system_roots) = (None, true),
+            ("sslrootcert", _) => self.roots = path()?,
+            ("sslcert", _) => self.certificate = path()?,
+            ("sslkey", _) => self.key = path()?,
+            _ => return Err(UNKNOWN_PARAMETER.to_owned()),
+        }
+        self.mode.get_or_insert(SslMode::Require);
+        Ok(())
+    }
+
+    fn mode_for(&self, host: &str) -> SslMode {
+        match self.mode {
+            _ if host.starts_with('/') => SslMode::Disable,
+            None if is_loopback(host) => SslMode::Disable,
+            Some(SslMode::Prefer) if self.names_system_roots => SslMode::Require,
+            mode => mode.unwrap_or(SslMode::Require),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +160,7 @@ pub(super) struct Server {
     /// A name, an IP address, or the folder of a Unix socket.
     pub(super) host: String,
     pub(super) port: u16,
-    pub(super) uses_tls: bool,
+    pub(super) tls: SslMode,
 }
 
 impl fmt::Display for Server {
@@ -113,45 +186,57 @@ impl FromStr for StoreUrl {
             return Err(URL_EXPECTED.to_owned());
         }
         let (base, query) = text.split_once('?').unwrap_or((text, ""));
-        let (mut tls, mut root_certificate, mut options) = (None, None, "");
+        let (mut tls, mut passed, mut hosts, mut ports) = (TlsSettings::default(), Vec::new(), None, None);
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            match parameter.split_once('=').unwrap_or((parameter, "")) {
-                ("sslmode", "disable") => tls = Some(false),
-                ("sslmode", "require" | "verify-ca" | "verify-full") => tls = Some(true),
-                ("sslmode", _) => return Err("sslmode is verify-full or disable".to_owned()),
-                ("sslrootcert", "system") => tls = tls.or(Some(true)),
-                ("sslrootcert", path) if path.starts_with('/') => {
-                    (tls, root_certificate) = (tls.or(Some(true)), Some(PathBuf::from(path)));
+            let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
+            match (name, &*percent_decode_str(value).decode_utf8_lossy()) {
+                ("password" | "sslpassword" | "passfile", _) => return Err(PASSWORD_REFUSED.to_owned()),
+                ("host", list) => hosts = Some(list.split(',').map(str::to_owned).collect::<Vec<_>>()),
+                ("port", list) => ports = Some(list.split(',').map(str::parse).collect::<Result<Vec<u16>, _>>()),
+                ("target_session_attrs", "any" | "read-write" | "primary") | ("gssencmode", "disable" | "prefer") => {}
+                ("target_session_attrs", _) => {
+                    return Err("a node writes, so target_session_attrs is read-write".to_owned());
                 }
-                ("sslrootcert", _) => return Err("sslrootcert is an absolute path, or `system`".to_owned()),
-                ("options", _) => options = parameter,
-                ("password", _) => return Err(PASSWORD_REFUSED.to_owned()),
-                _ => return Err("the URL's parameters may be sslmode, sslrootcert and options".to_owned()),
+                _ if IGNORED_PARAMETERS.contains(&name) => {}
+                _ if PASSED_PARAMETERS.contains(&name) => {
+                    // The parser would take all before an `@` for the user.
+                    let parameter = parameter.replace('@', "%40");
+                    let alone = format!("postgres://?{parameter}").parse::<tokio_postgres::Config>();
+                    passed.push(alone.map(|_| parameter).map_err(|_| format!("the value of {name} is not valid"))?);
+                }
+                (_, value) => tls.set(name, value)?,
             }
         }
-        let parsed =
-            format!("{base}?{options}").parse::<tokio_postgres::Config>().map_err(|_| URL_EXPECTED.to_owned())?;
-        if parsed.get_password().is_some() {
+        let login: tokio_postgres::Config = format!("{base}?{}", passed.join("&")).parse().map_err(|_| URL_EXPECTED)?;
+        if login.get_password().is_some() {
             return Err(PASSWORD_REFUSED.to_owned());
         }
-        let mut servers = Vec::new();
-        for (at, host) in parsed.get_hosts().iter().enumerate() {
-            let port = parsed.get_ports().get(at).copied().unwrap_or(DEFAULT_PORT);
-            servers.push(match host {
-                Host::Tcp(host) if host.is_empty() => return Err(URL_EXPECTED.to_owned()),
-                Host::Tcp(host) => Server { host: host.clone(), port, uses_tls: tls.unwrap_or(!is_loopback(host)) },
-                Host::Unix(folder) => Server { host: folder.display().to_string(), port, uses_tls: false },
-            });
+        if tls.certificate.is_some() != tls.key.is_some() {
+            return Err("sslcert and sslkey must be given together".to_owned());
         }
-        let database = parsed.get_dbname().filter(|_| !servers.is_empty()).ok_or_else(|| URL_EXPECTED.to_owned())?;
-        Ok(StoreUrl {
-            text: text.to_owned(),
-            servers,
-            user: parsed.get_user().map(str::to_owned),
-            database: database.to_owned(),
-            options: parsed.get_options().map(str::to_owned),
-            root_certificate,
-        })
+        if login.get_channel_binding() == tokio_postgres::config::ChannelBinding::Require {
+            tls.mode.get_or_insert(SslMode::Require);
+        }
+        let hosts = hosts.unwrap_or_else(|| login.get_hosts().iter().map(host_text).collect());
+        let ports = ports.unwrap_or_else(|| Ok(login.get_ports().to_vec())).map_err(|_| URL_EXPECTED)?;
+        // Without a database, the server takes the one that has the user's name.
+        if hosts.is_empty() || hosts.iter().any(String::is_empty) || login.get_dbname().or(login.get_user()).is_none() {
+            return Err(URL_EXPECTED.to_owned());
+        }
+        let server = |(at, host): (usize, String)| Server {
+            port: ports.get(at).or(ports.first()).copied().unwrap_or(DEFAULT_PORT),
+            tls: tls.mode_for(&host),
+            host,
+        };
+        let servers = hosts.into_iter().enumerate().map(server).collect();
+        Ok(StoreUrl { text: text.to_owned(), servers, login: Box::new(login), tls })
+    }
+}
+
+fn host_text(host: &Host) -> String {
+    match host {
+        Host::Tcp(name) => name.clone(),
+        Host::Unix(folder) => folder.display().to_string(),
     }
 }
 
@@ -160,7 +245,8 @@ mod tests {
     use super::*;
 
     fn servers(url: &str) -> Vec<String> {
-        let describe = |server: &Server| format!("{server} {}", if server.uses_tls { "tls" } else { "plain" });
+        let describe =
+            |server: &Server| format!("{server} {}", if server.tls == SslMode::Require { "tls" } else { "plain" });
         url.parse::<StoreUrl>().unwrap().servers.iter().map(describe).collect()
     }
 
@@ -172,8 +258,9 @@ mod tests {
         assert_eq!(servers("postgres://localhost/db?sslrootcert=/etc/a@b.crt"), ["localhost:5432 tls"]);
         assert_eq!(servers("postgres://%2Frun%2Fpostgresql/db?sslmode=verify-full"), ["/run/postgresql:5432 plain"]);
         let url: StoreUrl = "postgres://u%40x@h/d%20b?options=--cluster%3Done".parse().unwrap();
-        assert_eq!((url.user.as_deref(), url.database.as_str()), (Some("u@x"), "d b"));
-        assert_eq!(url.options.as_deref(), Some("--cluster=one"));
+        assert_eq!((url.login.get_user(), url.login.get_dbname()), (Some("u@x"), Some("d b")));
+        assert_eq!(url.login.get_options(), Some("--cluster=one"));
+        assert_eq!(servers("postgres:///db?host=/run,h&port=7&user=u@x&keepalives=1"), ["/run:7 plain", "h:7 tls"]);
     }
 
     #[test]
@@ -188,7 +275,11 @@ mod tests {
             ("postgres:///db", "HOST"),
             ("postgres://a,,b/db", "HOST"),
             ("postgres://h:port/db", "PORT"),
-            ("postgres://h/db?sslmode=prefer", "verify-full"),
+            ("postgres://h/db?sslmode=swordfish", "verify-full"),
+            ("postgres://h/db?connect_timeout=swordfish", "connect_timeout"),
+            ("postgres://h/db?target_session_attrs=standby", "read-write"),
+            ("postgres://h/db?sslcrl=/crl", "parameters"),
+            ("postgres://h/db?sslcert=/crt", "sslkey"),
             ("postgres://h/db?sslrootcert=ca.crt", "absolute"),
         ] {
             let error = url.parse::<StoreUrl>().unwrap_err();

@@ -3,23 +3,23 @@
 use std::error::Error as _;
 use std::future::poll_fn;
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hyper_rustls::ConfigBuilderExt;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::net::{TcpStream, UnixStream};
 use tokio::task::AbortHandle;
-use tokio_postgres::config::SslMode;
+use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
+use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{AsyncMessage, Client};
 use tokio_postgres_rustls::MakeRustlsConnect;
+use tokio_util::either::Either;
 
 use super::config::{Server, StorePassword, StoreUrl};
 use super::error::{ConnectError, describe};
+use super::tls::client_config;
 
 /// The idle time before TCP keepalive probes, and the time between them.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -45,22 +45,18 @@ impl Session {
         server: &Server,
         password: Option<&StorePassword>,
     ) -> Result<Session, ConnectError> {
-        let mut config = tokio_postgres::Config::new();
-        config.host(server.host.as_str()).port(server.port).dbname(url.database.as_str());
-        config.application_name("rockpool-node").tcp_user_timeout(UNACKNOWLEDGED_TIMEOUT);
-        config.keepalives_idle(KEEPALIVE_INTERVAL).keepalives_interval(KEEPALIVE_INTERVAL);
-        config.ssl_mode(if server.uses_tls { SslMode::Require } else { SslMode::Disable });
-        if let Some(user) = &url.user {
-            config.user(user.as_str());
-        }
-        if let Some(options) = &url.options {
-            config.options(options.as_str());
-        }
+        let mut config = url.login.clone();
+        config.ssl_mode(server.tls).application_name(url.login.get_application_name().unwrap_or("rockpool-node"));
         if let Some(password) = password {
             config.password(password.read().map_err(ConnectError::Misconfigured)?.as_bytes());
         }
-        let tls = tls_config(url, server).map_err(ConnectError::Misconfigured)?;
-        let (client, mut socket) = config.connect(MakeRustlsConnect::new(tls)).await.map_err(connect_error)?;
+        let mut tls = MakeRustlsConnect::new(client_config(&url.tls, server.tls).map_err(ConnectError::Misconfigured)?);
+        let tls = MakeTlsConnect::<Socket>::make_tls_connect(&mut tls, &server.host);
+        let tls = tls.map_err(|error| ConnectError::Misconfigured(error.to_string()))?;
+        let socket = open_socket(server, url.connect_timeout()).await;
+        let socket = socket.map_err(|error| ConnectError::Unavailable(error.to_string()))?;
+        let (client, mut socket) =
+            timeout(url.connect_timeout(), config.connect_raw(socket, tls)).await?.map_err(connect_error)?;
         let warned = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&warned);
         let task = tokio::spawn(async move {
@@ -80,39 +76,45 @@ impl Session {
     }
 }
 
-fn tls_config(url: &StoreUrl, server: &Server) -> Result<ClientConfig, String> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let builder = builder.map_err(|error| error.to_string())?;
-    let builder = match &url.root_certificate {
-        _ if !server.uses_tls => builder.with_root_certificates(RootCertStore::empty()),
-        Some(path) => builder.with_root_certificates(read_roots(path)?),
-        None => builder
-            .try_with_platform_verifier()
-            .map_err(|error| format!("this host trusts no CA ({error}); add sslrootcert=FILE to the URL"))?,
-    };
-    Ok(builder.with_no_client_auth())
+type Socket = Either<UnixStream, TcpStream>;
+
+async fn open_socket(server: &Server, deadline: Duration) -> io::Result<Socket> {
+    if server.host.starts_with('/') {
+        return Ok(Either::Left(UnixStream::connect(format!("{}/.s.PGSQL.{}", server.host, server.port)).await?));
+    }
+    let socket = rockpool_os::connect(&server.to_string(), deadline).await?;
+    let options = SockRef::from(&socket);
+    options.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE_INTERVAL).with_interval(KEEPALIVE_INTERVAL))?;
+    options.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT))?;
+    Ok(Either::Right(socket))
 }
 
-fn read_roots(path: &Path) -> Result<RootCertStore, String> {
-    let unusable = |why: String| format!("sslrootcert {} can't be used: {why}", path.display());
-    let text = rockpool_text::decode_lossy(&std::fs::read(path).map_err(|error| unusable(error.to_string()))?);
-    let pem = rockpool_text::trimmed_lines(&text).collect::<Vec<_>>().join("\n");
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
-    if roots.is_empty() { Err(unusable("it holds no certificate in PEM".to_owned())) } else { Ok(roots) }
+fn tls_advice(error: &rustls::Error) -> &'static str {
+    use rustls::CertificateError::*;
+    match error {
+        rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
+            "The certificate must name the URL's host, unless the URL has sslmode=verify-ca and sslrootcert=FILE"
+        }
+        rustls::Error::InvalidCertificate(
+            Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. },
+        ) => "Renew the server's certificate, or correct this host's clock",
+        rustls::Error::InvalidCertificate(_) => {
+            "The URL's sslrootcert=FILE must hold the server's certificate or a valid CA of it, also with sslmode=require"
+        }
+        _ => "Check the server's TLS settings, and the URL's sslcert and sslkey",
+    }
 }
 
 fn connect_error(error: tokio_postgres::Error) -> ConnectError {
     let text = describe(&error);
     let io_error = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+    if let Some(cause) = io_error.and_then(|cause| cause.get_ref()?.downcast_ref()) {
+        return ConnectError::Misconfigured(format!("{text}. {}", tls_advice(cause)));
+    }
     let advice = match (error.code().map(SqlState::code), io_error) {
         (Some("28000" | "28P01" | "42501"), _) => "Check the user, --store-password-file and pg_hba.conf",
         (Some("3D000"), _) => "Create the database, with that user as its owner",
         (Some(_), _) => return ConnectError::Unavailable(text),
-        (None, Some(cause)) if cause.get_ref().is_some_and(|inner| inner.is::<rustls::Error>()) => {
-            "The certificate must name the URL's host. For a private CA, add sslrootcert=FILE to the URL"
-        }
         (None, None) if !error.is_closed() => "Check --store-password-file, and the server's TLS or the URL's sslmode",
         (None, _) => return ConnectError::Unavailable(text),
     };

@@ -16,6 +16,7 @@ use tokio_postgres::Statement;
 
 use super::config::Durability;
 use super::connect::Session;
+use super::ddl::{OBJECT_EXISTS, created_objects};
 use super::durability::{FACTS_QUERY, ServerFacts, is_distributed};
 use super::error::{ConnectError, describe, statement_error};
 use super::values::{decode_row, encode_parameters};
@@ -34,6 +35,10 @@ const SESSION_SETTINGS: &str = "SET statement_timeout = 5000; SET idle_in_transa
                                 SET synchronous_commit = on; SET enable_seqscan = off";
 /// The cost of a disabled sequential scan would have every such query compiled.
 const POSTGRES_SETTINGS: &str = "SET jit = off";
+/// CockroachDB would commit before each schema change, and leave an interrupted migration half done.
+const COCKROACH_SETTINGS: &str = "SET autocommit_before_ddl = off";
+/// Writers queue behind a schema change that waits for a lock, so it gives up soon and is tried again.
+const SCHEMA_CHANGE_SETTINGS: &str = "SET LOCAL lock_timeout = 250";
 const LONG_STATEMENT_SETTINGS: &str = "SET LOCAL statement_timeout = 600000; SET LOCAL enable_seqscan = on";
 
 pub(super) const CREATE_OUTCOME_TABLE: &str = "
@@ -97,7 +102,8 @@ pub(super) struct Connection {
     statements: HashMap<&'static str, Statement>,
     last_commit: CommitId,
     statement_timeout: Duration,
-    has_written: bool,
+    /// Makes the commit store its outcome, which is a write in itself.
+    pub(super) has_written: bool,
 }
 
 impl Connection {
@@ -115,6 +121,8 @@ impl Connection {
         let is_distributed = is_distributed(&version);
         if !is_distributed {
             session.client.batch_execute(POSTGRES_SETTINGS).await.map_err(unavailable)?;
+        } else if let Err(error) = session.client.batch_execute(COCKROACH_SETTINGS).await {
+            tracing::debug!(target: log_target!(), error = describe(&error), "the database has no such setting");
         }
         Ok(Connection {
             session,
@@ -159,6 +167,7 @@ impl Connection {
             full_page_writes: row.try_get(2)?,
             waits_for_standby: row.try_get(3)?,
             has_standby: row.try_get(4)?,
+            has_stuck_commit: row.try_get(5)?,
         })
     }
 
@@ -208,9 +217,23 @@ impl Connection {
     }
 
     pub(super) async fn execute_script(&mut self, sql: &str) -> Result<(), DbError> {
+        if self.is_needless(sql).await? {
+            return Ok(());
+        }
         self.has_written = true;
         self.allow_long_statements().await?;
+        self.run_command(SCHEMA_CHANGE_SETTINGS, PROMPT_TIMEOUT).await?;
         self.run_command(sql, LONG_TIMEOUT).await
+    }
+
+    async fn is_needless(&mut self, script: &str) -> Result<bool, DbError> {
+        let Some(objects) = created_objects(script) else { return Ok(false) };
+        for (schema, name) in objects {
+            if self.execute(OBJECT_EXISTS, &[Value::text(schema), Value::text(name)]).await?.count == 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(super) async fn commit(&mut self) -> Result<(), CommitError> {

@@ -18,11 +18,24 @@ pub enum ConnectError {
     /// The operator must change a setting of the node or of the database.
     #[error("{0}")]
     Misconfigured(String),
+    /// No new node may start on it, but the condition may pass, as when a failover tool goes without a standby for a while.
+    #[error("{0}")]
+    Unfit(String),
+}
+
+impl From<tokio::time::error::Elapsed> for ConnectError {
+    fn from(_: tokio::time::error::Elapsed) -> Self {
+        ConnectError::Unavailable("it does not answer".to_owned())
+    }
 }
 
 /// Describes an error with its cause. A server's detail is left out, because it quotes the values of rows.
 pub(super) fn describe(error: &tokio_postgres::Error) -> String {
     match (error.as_db_error(), error.source()) {
+        (Some(reported), _) if ["26000", "42P05"].contains(&reported.code().code()) => format!(
+            "{}: a pooler seems to share this session with others. Connect directly, or set its pool_mode to session",
+            reported.message()
+        ),
         (Some(reported), _) => format!("{} (SQLSTATE {})", reported.message(), reported.code().code()),
         (None, Some(cause)) => format!("{error}: {cause}"),
         (None, None) => error.to_string(),

@@ -6,19 +6,22 @@
 //!   executor     lets a transaction's synchronous work wait for each statement
 //!   pool         a bounded set of connections to whichever server accepts writes
 //!   connection   one session: prepared statements, deadlines, the record of each commit
-//!   connect      TLS and login                       durability   which server settings can lose a commit
+//!   connect      TCP and login                       durability   which server settings can lose a commit
 //!   config       the URL and the other settings      values       parameters and rows in the binary format
-//!   error        SQLSTATEs as the services' errors
+//!   error        SQLSTATEs as the services' errors   tls          the certificates that libpq accepts
+//!   ddl          recognizes schema changes that may be needless
 //! ```
 
 mod config;
 mod connect;
 mod connection;
+mod ddl;
 mod durability;
 mod error;
 mod executor;
 mod pool;
 mod store;
+mod tls;
 mod values;
 
 pub use config::StorePassword;

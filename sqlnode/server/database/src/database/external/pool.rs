@@ -17,8 +17,6 @@ use crate::log_target;
 
 /// How long a transaction waits for a free connection.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The deadline for connecting to one server, logging in and checking it.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a failure to connect is repeated to callers without a new attempt.
 const RECONNECT_DELAY: Duration = Duration::from_millis(250);
 /// How often a connection in use checks its server again, whose settings can be reloaded.
@@ -127,25 +125,30 @@ impl Pool {
         self.failure.lock().clone().filter(|(at, _)| at.elapsed() < RECONNECT_DELAY).map(|(_, error)| error)
     }
 
-    /// Tries each server in turn. The error describes them all, and is a misconfiguration if one of them is.
+    /// Tries each server in turn. The error describes them all, and is a misconfiguration only if each is.
     pub(super) async fn connect(&self) -> Result<Connection, ConnectError> {
         let (first, count) = (self.first_server.load(Ordering::Relaxed), self.url.servers.len());
-        let (mut reasons, mut is_misconfigured) = (Vec::new(), false);
+        let (mut reasons, mut errors) = (Vec::new(), Vec::new());
         for offset in 0..count {
             let server = (first + offset) % count;
-            let error = match timeout(CONNECT_TIMEOUT, self.connect_to(server)).await {
-                Ok(Ok(connection)) => {
+            let error = match self.connect_to(server).await {
+                Ok(connection) => {
                     self.first_server.store(server, Ordering::Relaxed);
                     return Ok(connection);
                 }
-                Ok(Err(error)) => error,
-                Err(_) => ConnectError::Unavailable("it does not answer".to_owned()),
+                Err(error) => error,
             };
-            is_misconfigured |= matches!(error, ConnectError::Misconfigured(_));
             reasons.push(format!("{}: {error}", self.url.servers[server]));
+            errors.push(error);
         }
         let why = format!("the database can't be used: {}", reasons.join("; "));
-        let error = if is_misconfigured { ConnectError::Misconfigured(why) } else { ConnectError::Unavailable(why) };
+        let error = if errors.iter().all(|error| matches!(error, ConnectError::Unavailable(_))) {
+            ConnectError::Unavailable(why)
+        } else if errors.iter().all(|error| matches!(error, ConnectError::Misconfigured(_))) {
+            ConnectError::Misconfigured(why)
+        } else {
+            ConnectError::Unfit(why)
+        };
         let before = self.failure.lock().replace((Instant::now(), error.clone()));
         if before.is_none_or(|(_, before)| before != error) {
             tracing::warn!(target: log_target!(), "{error}");
@@ -155,7 +158,8 @@ impl Pool {
 
     async fn connect_to(&self, server: usize) -> Result<Connection, ConnectError> {
         let session = Session::open(&self.url, &self.url.servers[server], self.config.password.as_ref()).await?;
-        let mut connection = Connection::set_up(session, server, self.environment.random()).await?;
+        let setting_up = Connection::set_up(session, server, self.environment.random());
+        let mut connection = timeout(self.url.connect_timeout(), setting_up).await??;
         connection.check_server(self.config.durability).await?;
         Ok(connection)
     }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use rockpool_base::Backoff;
 use rockpool_metadata::database::{Backend, DbError, Environment, Tx, Work};
@@ -28,6 +29,8 @@ const RACE_RETRIES_MAX: u32 = 3;
 /// How long the outcome of an interrupted commit is sought. It spans a quick failover.
 const OUTCOME_TIMEOUT: Duration = Duration::from_secs(10);
 const OUTCOME_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// How long a committed write shows that the database accepts writes.
+const WRITE_PROOF_TTL: Duration = Duration::from_secs(15);
 
 /// A node's access to an external database. Cheap to clone. It needs a multi-threaded runtime.
 #[derive(Clone)]
@@ -39,6 +42,8 @@ struct Shared {
     cluster_version: AtomicU64,
     retries: Counter,
     interrupted_commits: Counter,
+    /// When the latest write was committed, or why it failed.
+    last_write: Mutex<Option<Result<Instant, String>>>,
     closed: CancellationToken,
 }
 
@@ -51,6 +56,7 @@ impl ExternalStore {
             cluster_version: AtomicU64::new(VersionRange::KNOWN.newest.0),
             retries: Counter::default(),
             interrupted_commits: Counter::default(),
+            last_write: Mutex::default(),
             closed: CancellationToken::new(),
         })))
     }
@@ -66,7 +72,19 @@ impl ExternalStore {
 
     /// Returns why the database could not be used when that was last tried.
     pub fn problem(&self) -> Option<String> {
-        self.0.pool.problem()
+        let failed_write = || self.0.last_write.lock().clone()?.err();
+        self.0.pool.problem().or_else(|| Some(format!("the database commits no writes: {}", failed_write()?)))
+    }
+
+    /// Commits a write, unless one was committed lately. A server can answer every read and still commit nothing.
+    #[doc(hidden)]
+    pub async fn confirm_writes(&self) -> Result<(), DbError> {
+        if matches!(*self.0.last_write.lock(), Some(Ok(at)) if at.elapsed() < WRITE_PROOF_TTL) {
+            return Ok(());
+        }
+        let mut pooled = self.0.pool.begin(Mode::Serializable).await?;
+        pooled.connection.has_written = true;
+        self.commit_or_roll_back(pooled, Ok(())).await.map_err(|error| error.cause)
     }
 
     /// Returns the cluster version that the node has last read from the database.
@@ -131,7 +149,9 @@ impl ExternalStore {
             let pause = RETRY_BACKOFF.pause(attempts, u64::from_le_bytes(self.environment().random()));
             let is_retried = is_race || (is_transient && Instant::now() + pause < deadline);
             if !is_retried {
-                return Err(error);
+                // Commits that are stuck conflict with all later ones.
+                let cause = self.problem().filter(|_| matches!(error, DbError::Conflict(_)));
+                return Err(cause.map_or(error, DbError::Unavailable));
             }
             self.0.retries.inc();
             (attempts, races) = (attempts + 1, races + u32::from(is_race));
@@ -170,6 +190,7 @@ impl ExternalStore {
         mut pooled: PooledConnection,
         worked: Result<T, DbError>,
     ) -> Result<T, CommitError> {
+        let is_write = worked.is_ok() && pooled.connection.has_written;
         let ended = match worked {
             Ok(result) => pooled.connection.commit().await.map(|()| result),
             Err(cause) => {
@@ -177,6 +198,10 @@ impl ExternalStore {
                 Err(CommitError { cause, uncertain: None })
             }
         };
+        if is_write && !matches!(ended, Err(CommitError { cause: DbError::Conflict(_), .. })) {
+            let outcome = ended.as_ref().map(|_| Instant::now()).map_err(|error| error.cause.to_string());
+            *self.0.last_write.lock() = Some(outcome);
+        }
         self.0.pool.release(pooled);
         ended
     }
