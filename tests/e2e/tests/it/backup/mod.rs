@@ -1,6 +1,7 @@
 //! Backup tests: consistency under load, damaged files, and operation after a restore.
 
 mod after_restore;
+mod bucket;
 mod clocks;
 mod files;
 mod local;

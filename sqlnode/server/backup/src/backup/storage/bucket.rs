@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::path::Path as ObjectPath;
 use object_store::{ObjectStore, ObjectStoreExt, RetryConfig};
 use rockpool_cluster::error::StartError;
@@ -17,7 +17,9 @@ const RETRIES_MAX: usize = 5;
 /// The time after which a failed request is no longer retried.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The most characters of a server's error that are shown.
-const ERROR_CHARS_MAX: usize = 400;
+const ERROR_CHARS_MAX: usize = 600;
+/// A word of a server's message that is this long may be a role's secret key or token.
+const SECRET_CHARS_MIN: usize = 40;
 
 #[derive(Clone)]
 pub struct Bucket {
@@ -30,21 +32,22 @@ pub struct Bucket {
 impl Bucket {
     pub(super) fn open(name: &str, prefix: &ObjectPath) -> Result<Bucket, StartError> {
         let settings = S3Settings::read(|name| std::env::var(name).ok())?;
-        let uses_tls = !settings.endpoint.as_ref().is_some_and(|url| url.starts_with("http://"));
-        let client = HyperClient::new(uses_tls).map_err(|error| {
+        let client = HyperClient::new(settings.uses_tls()).map_err(|error| {
             StartError::Tls(format!("{error}; install the system's CA certificates, or name a file in SSL_CERT_FILE"))
         })?;
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(&settings.region)
-            .with_access_key_id(&*settings.key_id)
-            .with_secret_access_key(&*settings.secret_key)
-            .with_allow_http(!uses_tls)
+            .with_allow_http(true)
             .with_disable_bulk_delete(true)
             .with_retry(RetryConfig { max_retries: RETRIES_MAX, retry_timeout: RETRY_TIMEOUT, ..Default::default() })
             .with_http_connector(client);
-        if let Some(token) = &settings.session_token {
-            builder = builder.with_token(&**token);
+        for (key, value) in &settings.credentials {
+            builder = builder.with_config(*key, &**value);
+        }
+        // A bucket with Object Lock refuses an upload without one.
+        if settings.sends_checksums {
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
         }
         if let Some(endpoint) = &settings.endpoint {
             builder = builder.with_endpoint(endpoint);
@@ -101,19 +104,32 @@ impl Bucket {
     }
 
     fn error(&self, action: &str, error: &object_store::Error) -> StartError {
-        let why = describe_error(&error.to_string(), &self.settings);
-        StartError::Unfinished(format!(
-            "can't {action} {}: {why}. Check that the bucket exists, and the endpoint, region and credentials",
-            self.url()
-        ))
+        let text = error.to_string();
+        let advice = match element(&text, "Message") {
+            Some(message) if message.to_ascii_lowercase().contains("checksum") => {
+                " See AWS_REQUEST_CHECKSUM_CALCULATION"
+            }
+            Some(_) => "",
+            None => ". Check that the bucket exists, and the endpoint, region and credentials",
+        };
+        let why = describe_error(&text, &self.settings);
+        StartError::Unfinished(format!("can't {action} {}: {why}{advice}", self.url()))
     }
+}
+
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    Some(xml.split_once(&format!("<{name}>"))?.1.split_once('<')?.0)
 }
 
 /// Shortens an error for logs and the database. A server's reply may quote the request with its credentials.
 fn describe_error(text: &str, settings: &S3Settings) -> String {
-    let code = text.split_once("<Code>").and_then(|(_, rest)| rest.split_once('<')).map_or("", |(code, _)| code);
+    let (code, message) = (element(text, "Code").unwrap_or_default(), element(text, "Message"));
     let mut text = format!("{}{code}", text.split('<').next().unwrap_or_default());
-    for secret in [&settings.secret_key, &settings.key_id].into_iter().chain(&settings.session_token) {
+    if let Some(message) = message {
+        let mask = |word| if str::len(word) < SECRET_CHARS_MIN || word.contains("arn:") { word } else { "…" };
+        text += &format!(": {}", message.split_whitespace().map(mask).collect::<Vec<_>>().join(" "));
+    }
+    for secret in settings.secrets() {
         text = text.replace(&**secret, "…");
     }
     text.trim().chars().filter(|letter| !letter.is_control()).take(ERROR_CHARS_MAX).collect()
@@ -129,5 +145,7 @@ mod tests {
         let reply =
             "403 for swordfish: <?xml?><Error><Code>SignatureDoesNotMatch</Code><Request>token</Request></Error>";
         assert_eq!(describe_error(reply, &settings), "403 for …: SignatureDoesNotMatch");
+        let reply = format!("<Code>Expired</Code><Message>swordfish and {} are old</Message>", "t".repeat(40));
+        assert_eq!(describe_error(&reply, &settings), "Expired: … and … are old");
     }
 }

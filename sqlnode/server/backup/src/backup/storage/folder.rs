@@ -66,6 +66,8 @@ pub(super) fn list(folder: &Path) -> io::Result<Listing> {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
         match if_exists(fs::metadata(entry.path()))? {
+            // The destination may be the root of a file system.
+            Some(_) if name == "lost+found" => {}
             Some(metadata) if metadata.is_dir() => drop(listing.folders.insert(name)),
             Some(metadata) => drop(listing.files.insert(name, metadata.len())),
             None => {}

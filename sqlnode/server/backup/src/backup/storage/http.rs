@@ -6,12 +6,12 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Limited};
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody, HttpResponse, HttpService,
 };
+use rockpool_os::ProxyConnector;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
@@ -26,27 +26,24 @@ const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
-pub(super) struct HyperClient(Client<HttpsConnector<TcpConnector>, HttpRequestBody>);
+pub(super) struct HyperClient(Client<HttpsConnector<ProxyConnector>, HttpRequestBody>);
 
 impl HyperClient {
     /// Creates a client. Without `uses_tls` it loads no certificates, which a host may lack.
     pub(super) fn new(uses_tls: bool) -> Result<HyperClient, Box<dyn Error>> {
         let (builder, provider) = (HttpsConnectorBuilder::new(), rustls::crypto::ring::default_provider());
         let builder = if uses_tls {
-            builder.with_provider_and_platform_verifier(provider)?.https_only()
+            builder.with_provider_and_platform_verifier(provider)?
         } else {
             let tls = ClientConfig::builder_with_provider(provider.into()).with_safe_default_protocol_versions()?;
-            builder
-                .with_tls_config(tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
-                .https_or_http()
+            builder.with_tls_config(tls.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
         };
-        let mut tcp = TcpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let mut client = Client::builder(TokioExecutor::new());
         client.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_TIMEOUT);
-        Ok(HyperClient(client.build(builder.enable_http1().wrap_connector(tcp))))
+        // The services that hand out a role's credentials speak plain HTTP.
+        Ok(HyperClient(
+            client.build(builder.https_or_http().enable_http1().wrap_connector(ProxyConnector(CONNECT_TIMEOUT))),
+        ))
     }
 }
 
