@@ -1,10 +1,13 @@
 //! `rockpool-node backup schedule` and `backup status`.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Arg, ArgGroup, ArgMatches, Command};
 use futures::future::join_all;
-use rockpool_backup::backup::{BackupStatus, Schedule, backups_client, check_shared, format_time, usage_error};
+use rockpool_backup::backup::{
+    BackupStatus, Schedule, backups_client, check_shared, format_time, is_hidden_from_here, usage_error,
+};
 use rockpool_cluster::cluster::NodeClient;
 use rockpool_cluster::error::StartError;
 use rockpool_proto::cluster::v1 as wire;
@@ -123,7 +126,7 @@ pub(super) fn set(matches: &ArgMatches) -> Result<(), StartError> {
 }
 
 /// Has every member test the destination, since each may become the leader. Returns a line for each that is down.
-async fn check_destination(nodes: &KnownNodes, destination: &str) -> Result<String, StartError> {
+pub(in crate::cli) async fn check_destination(nodes: &KnownNodes, destination: &str) -> Result<String, StartError> {
     let checks = nodes.clients()?.into_iter().map(|(id, node)| async move {
         let request = wire::CheckDestinationRequest { destination: destination.to_owned() };
         let checked =
@@ -141,6 +144,19 @@ async fn check_destination(nodes: &KnownNodes, destination: &str) -> Result<Stri
             }
             Err(error) => untested += &format!("The access of {id} to the destination is not tested: {error}\n"),
         }
+    }
+    if let Some((id, node)) = tested.first()
+        && Path::new(destination).is_absolute()
+        && is_hidden_from_here(node, destination).await
+    {
+        let hidden = format!("{id} writes to a {destination} that this command does not see");
+        if ["/tmp", "/var/tmp"].iter().any(|temporary| Path::new(destination).starts_with(temporary)) {
+            return Err(StartError::Refused(format!(
+                "{hidden}. A service's temporary folders are private, and deleted when it stops: choose another folder. \
+                 The schedule is unchanged"
+            )));
+        }
+        untested += &format!("Warning: {hidden}. In a container, make sure that it is a volume.\n");
     }
     let shared = check_shared(&tested, destination).await;
     shared.map(|()| untested).map_err(|error| StartError::Refused(format!("{error}. The schedule is unchanged")))
@@ -190,7 +206,12 @@ fn status_text(BackupStatus { reply, restorable_ms }: &BackupStatus) -> String {
             reply.node
         ),
     };
-    format!("Backups are scheduled\n{}{progress}", describe_schedule(schedule))
+    let age_seconds =
+        std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().saturating_sub(restorable_ms / 1_000);
+    let was_idle = reply.restorable_until > 0 && reply.errors.is_empty() && age_seconds / 2 > schedule.every_seconds;
+    let note =
+        if was_idle { "Fewer backups are written while nothing changes. The next one is due now.\n" } else { "" };
+    format!("Backups are scheduled\n{}{progress}{note}", describe_schedule(schedule))
 }
 
 fn status_json(BackupStatus { reply, restorable_ms }: &BackupStatus) -> String {

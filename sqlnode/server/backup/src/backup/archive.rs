@@ -2,6 +2,7 @@
 //! without one is not a backup.
 
 use rockpool_cluster::error::StartError;
+use rockpool_os::memory::budgeted;
 use tokio::task::block_in_place;
 use zeroize::Zeroizing;
 
@@ -55,7 +56,7 @@ impl<'a> BackupWriter<'a> {
 
     /// Appends complete records, and returns the total bytes added so far.
     pub(super) async fn append_records(&mut self, records: &[u8]) -> Result<u64, StartError> {
-        if self.pending.len() >= DATA_FILE_BYTES {
+        if self.pending.len() >= budgeted(DATA_FILE_BYTES) {
             self.flush_data_file().await?;
         }
         self.pending.extend_from_slice(records);

@@ -13,6 +13,7 @@ use bytes::{Buf, BufMut};
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::ClusterId;
 use rockpool_database::clock::Timeline;
+use rockpool_os::memory::budgeted;
 use rockpool_proto::{ClusterVersion, NodeId};
 use rockpool_runtime::{Change, Timestamp, VERSION_8, VersionRange};
 use tokio::task::block_in_place;
@@ -103,7 +104,7 @@ pub(super) struct IncrementWriter<'a> {
 impl IncrementWriter<'_> {
     /// Appends complete changes.
     pub(super) async fn append_changes(&mut self, changes: &[u8]) -> Result<(), StartError> {
-        if self.pending.len() >= DATA_FILE_BYTES {
+        if self.pending.len() >= budgeted(DATA_FILE_BYTES) {
             self.write_part(false).await?;
         }
         self.pending.extend_from_slice(changes);

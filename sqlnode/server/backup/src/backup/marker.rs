@@ -1,5 +1,6 @@
 //! Tests that all nodes see the same destination: one writes a marker file, and the others seek it.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -20,7 +21,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Performs a node's step, and returns whether the marker exists afterwards.
 pub async fn run_marker_step(request: &MarkerRequest) -> Result<bool, StartError> {
     let storage = Storage::open(&Schedule::parse_destination(&request.destination)?)?;
-    let name = format!("rockpool-check-{:016x}", request.id);
+    let name = marker_name(request.id);
     match request.step() {
         Step::Write => storage.create_atomically(&name, Vec::new()).await.map(|()| true),
         Step::Delete => storage.delete(&name).await.map(|()| false),
@@ -33,13 +34,8 @@ pub async fn run_marker_step(request: &MarkerRequest) -> Result<bool, StartError
 
 /// Fails if a node does not see what another writes. Nodes that are down, or of an earlier release, are passed over.
 pub async fn check_shared(nodes: &[(NodeId, NodeClient)], destination: &str) -> Result<(), StartError> {
-    let environment: &dyn Environment = &SystemEnvironment;
-    let id = u64::from_le_bytes(environment.random());
-    let call = async |node: &NodeClient, step: Step| {
-        let request = MarkerRequest { destination: destination.to_owned(), id, step: step.into() };
-        let mut client = OperationsClient::new(node.clone().into_channel());
-        timeout(STEP_TIMEOUT, client.marker(request)).await.ok()?.ok().map(|reply| reply.get_ref().exists)
-    };
+    let id = random_id();
+    let call = async |node: &NodeClient, step: Step| request_step(node, destination, id, step).await;
     for (writer, client) in nodes {
         if call(client, Step::Write).await.is_none() {
             continue;
@@ -52,4 +48,29 @@ pub async fn check_shared(nodes: &[(NodeId, NodeClient)], destination: &str) -> 
         )));
     }
     Ok(())
+}
+
+/// Returns true if this process certainly does not see what `node` writes to a folder.
+#[doc(hidden)]
+pub async fn is_hidden_from_here(node: &NodeClient, folder: &str) -> bool {
+    let id = random_id();
+    let is_written = request_step(node, folder, id, Step::Write).await.is_some();
+    let is_missing = matches!(Path::new(folder).join(marker_name(id)).try_exists(), Ok(false));
+    request_step(node, folder, id, Step::Delete).await;
+    is_written && is_missing
+}
+
+async fn request_step(node: &NodeClient, destination: &str, id: u64, step: Step) -> Option<bool> {
+    let request = MarkerRequest { destination: destination.to_owned(), id, step: step.into() };
+    let mut client = OperationsClient::new(node.clone().into_channel());
+    timeout(STEP_TIMEOUT, client.marker(request)).await.ok()?.ok().map(|reply| reply.get_ref().exists)
+}
+
+fn random_id() -> u64 {
+    let environment: &dyn Environment = &SystemEnvironment;
+    u64::from_le_bytes(environment.random())
+}
+
+fn marker_name(id: u64) -> String {
+    format!("rockpool-check-{id:016x}")
 }

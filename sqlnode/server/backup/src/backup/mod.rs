@@ -50,7 +50,7 @@ pub use inventory::{FullState, Inventory};
 pub use keys::BackupKeys;
 pub use local::{LocalBackup, take_local_backup};
 pub use manifest::Manifest;
-pub use marker::{check_shared, run_marker_step};
+pub use marker::{check_shared, is_hidden_from_here, run_marker_step};
 pub use reset::reset_external_tables;
 pub use restore::restore;
 pub use restore_point::{RestorePoint, Source, verify_scheduled};

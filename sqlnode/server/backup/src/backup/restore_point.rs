@@ -5,6 +5,7 @@ use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::ClusterId;
 use rockpool_database::clock::{TOLERANCE_MS, Timeline};
 use rockpool_database::database::{Environment, SystemEnvironment};
+use rockpool_os::memory::budgeted;
 use rockpool_runtime::Timestamp;
 
 use super::Progress;
@@ -179,7 +180,7 @@ pub(super) fn read_increment_files<'a>(
     let files = increments.iter().flat_map(|increment| increment.files.iter().map(move |name| (increment, name)));
     let reads =
         files.map(move |(increment, name)| async move { (increment, IncrementFile::read(log, cluster, name).await) });
-    stream::iter(reads).buffered(CONCURRENT_READS)
+    stream::iter(reads).buffered(budgeted(CONCURRENT_READS))
 }
 
 /// Reads every finished backup of a cluster, and returns the first error. Without `identities` it checks only the

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
 use super::inventory::{FullState, Inventory};
-use super::schedule::{BackupNode, Schedule, read_state, set_schedule};
+use super::schedule::{BackupNode, Schedule, next_round, read_state, set_schedule};
 use super::status::RESTORABLE_MS_HEADER;
 use super::storage::Storage;
 use super::{CONCURRENT_BACKUPS_MAX, IDLE_TIMEOUT, records};
@@ -176,9 +176,16 @@ impl Backups for BackupService {
         request: Request<wire::GetScheduleRequest>,
     ) -> Result<Response<wire::GetScheduleReply>, Status> {
         require_member(&*self.local.node, &request)?;
-        let Some(mut state) = self.local.database.transaction(read_state).await.map_err(operator_status)? else {
+        let Some(state) = self.local.database.transaction(read_state).await.map_err(operator_status)? else {
             return Ok(Response::new(wire::GetScheduleReply::default()));
         };
+        let mut state = state.seen_by(&self.local.database);
+        // The caller may be waiting for a backup of the present. In an idle cluster, only a commit brings one about.
+        if state.restorable_ms() > state.written_ms()
+            && let Err(error) = self.local.database.transaction(next_round).await
+        {
+            tracing::debug!(target: log_target!(), %error, "the next backup is not brought forward");
+        }
         let mut errors = state.problems(self.local.database.environment().now_us());
         let node = self.local.node.identity().node_id;
         match tokio::time::timeout(CHECK_TIMEOUT, self.measure_destination(&state.schedule)).await {
@@ -198,7 +205,7 @@ impl Backups for BackupService {
             node: state.status.node,
             errors,
         });
-        reply.metadata_mut().insert(RESTORABLE_MS_HEADER, state.restorable_ms().into());
+        reply.metadata_mut().insert(RESTORABLE_MS_HEADER, state.written_ms().into());
         Ok(reply)
     }
 }

@@ -91,6 +91,7 @@ struct Shared {
     last_commit: AtomicU64,
     /// The prefix of the keys of `system.roles`, once a full disk has made it matter.
     roles_prefix: OnceLock<Vec<u8>>,
+    unchanged_since_backup_ms: AtomicU64,
 }
 
 /// What the node caches for one SQL database.
@@ -128,8 +129,14 @@ impl Database {
     fn over(storage: Storage, caches: Caches, environment: Arc<dyn Environment>) -> Self {
         let state = DatabaseState::new(DatabaseId::MAIN, caches);
         let states = Mutex::new(BTreeMap::from([(state.id, Arc::clone(&state))]));
-        let shared =
-            Shared { storage, environment, states, last_commit: AtomicU64::new(0), roles_prefix: OnceLock::new() };
+        let shared = Shared {
+            storage,
+            environment,
+            states,
+            last_commit: AtomicU64::new(0),
+            roles_prefix: OnceLock::new(),
+            unchanged_since_backup_ms: AtomicU64::new(0),
+        };
         Self { shared: Arc::new(shared), state, uses_reserve: false }
     }
 
@@ -166,6 +173,12 @@ impl Database {
     /// Returns the caches shared by this node's SQL sessions in the database.
     pub fn caches(&self) -> &Caches {
         &self.state.caches
+    }
+
+    /// Holds the last wall time at which this replica had no commit after the record of the latest scheduled backup.
+    #[doc(hidden)]
+    pub fn unchanged_since_backup_ms(&self) -> &AtomicU64 {
+        &self.shared.unchanged_since_backup_ms
     }
 
     /// Returns this node's clock and RNG.

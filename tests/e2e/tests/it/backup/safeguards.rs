@@ -117,3 +117,18 @@ fn a_folder_that_the_nodes_do_not_share_is_refused_or_reported() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_temporary_folder_that_only_the_node_sees_is_refused() -> Result<()> {
+    let folder = tempfile::tempdir_in("/tmp")?;
+    let (root, mut node) = (folder.path(), Node::new(&folder.path().join("node"))?);
+    // Like a private /tmp, this link leads each process to a folder of its own.
+    std::os::unix::fs::symlink("/proc/self/cwd", root.join("private"))?;
+    fs::create_dir(root.join("service"))?;
+    let mut command = node.start_command()?;
+    command.current_dir(root.join("service"));
+    node.process = Some(Process::start("node", command, &node.log, false)?);
+    node.wait_ready()?;
+    let schedule = format!("backup schedule --data node --unencrypted --to {}/private/backups", root.display());
+    expect(root, &schedule, 3, "this command does not see").map(drop)
+}

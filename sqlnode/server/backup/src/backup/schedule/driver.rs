@@ -2,6 +2,7 @@
 //! safe point at the last backup, so that whichever leads next can continue without a gap.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use rockpool_base::{Now, Time};
@@ -44,6 +45,9 @@ impl ActiveSchedule {
     /// Cancels the jobs, and brings the backups up to date if they have a base.
     async fn finish(mut self, backed_up: Timestamp) {
         self.running.shutdown().await;
+        // Starting from a full backup that the chain has not reached would leave a gap.
+        let chain_end = self.scheduler.chain_end.filter(|end| self.engine.safe_point().is_ok_and(|it| it <= *end));
+        let backed_up = chain_end.unwrap_or(backed_up);
         if backed_up > Timestamp::ZERO && timeout(FINISH_TIMEOUT, self.jobs.finish(backed_up)).await.is_err() {
             tracing::warn!(target: log_target!(), "the last incremental backup took too long, and was given up");
         }
@@ -65,6 +69,7 @@ pub async fn run_schedule(node: &BackupNode, stop: &CancellationToken) {
     };
     let (mut active, mut state, mut _hold) = (None::<ActiveSchedule>, None, None::<SafePointHold>);
     let (mut backed_up, mut backed_up_since, mut was_unreadable) = (Timestamp::ZERO, started, false);
+    let mut commit_of_record = None;
     let mut polls = tokio::time::interval(POLL_INTERVAL);
     polls.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
@@ -89,8 +94,12 @@ pub async fn run_schedule(node: &BackupNode, stop: &CancellationToken) {
             active = wanted.map(|schedule| ActiveSchedule::new(node, schedule));
         }
         let reached = Timestamp(state.as_ref().map_or(0, |state| state.status.restorable_until));
+        let last_commit = node.engine.begin_stale().ok().map(|view| view.read_timestamp());
         if reached != backed_up {
-            (backed_up, backed_up_since) = (reached, Instant::now());
+            (backed_up, backed_up_since, commit_of_record) = (reached, Instant::now(), last_commit);
+        }
+        if last_commit == commit_of_record && state.as_ref().is_some_and(|state| state.status.errors.is_empty()) {
+            node.database.unchanged_since_backup_ms().store(now().wall_ms, Ordering::Relaxed);
         }
         let can_continue = backed_up > Timestamp::ZERO && node.engine.safe_point().is_ok_and(|it| it <= backed_up);
         _hold = (can_continue && backed_up_since.elapsed() < HOLD_MAX).then(|| node.engine.hold_safe_point(backed_up));

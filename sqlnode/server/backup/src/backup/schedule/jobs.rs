@@ -11,10 +11,10 @@ use rockpool_cluster::cluster::{LocalNode, ServedBackup, read_ca_state};
 use rockpool_cluster::error::StartError;
 use rockpool_database::database::Database;
 use rockpool_database::log_target;
-use rockpool_runtime::{Engine, SafePointHold, Timestamp, Transaction};
+use rockpool_runtime::{Engine, SafePointHold, Timestamp, Transaction, VERSION_8};
 use tokio::task::block_in_place;
 
-use super::rows::{Schedule, ScheduleStatus, next_round, update_status};
+use super::rows::{Schedule, ScheduleStatus, next_round, read_state, update_status};
 use super::scheduler::{Input, Job, Survey};
 use crate::backup::archive::{BackupTarget, BackupWriter};
 use crate::backup::batches::Batches;
@@ -202,7 +202,7 @@ impl Jobs {
         }
         // Age is counted from the newest backup, so that nothing expires while backups fail.
         let newest_ms = inventory.windows().last().map_or(0, |window| timeline.time_of(window.end));
-        let unproven_ms = inventory.unproven_ms(&timeline, self.schedule.every_seconds * 1_000);
+        let unproven_ms = inventory.unproven_ms(&timeline, self.schedule.idle_every_ms());
         let newest_ms = newest_ms.saturating_sub(unproven_ms).min(now_ms);
         let cutoff = timeline.certainly_before(newest_ms.saturating_sub(self.schedule.keep_seconds * 1_000));
         let expired = inventory.expired(cutoff);
@@ -275,6 +275,23 @@ impl Jobs {
         Ok(())
     }
 
+    /// Returns true if the backup that ends at `after` is recent, and nothing but its own record was committed since.
+    async fn is_up_to_date(&self, after: Timestamp) -> Result<bool, StartError> {
+        let BackupNode { node, engine, database, .. } = &self.node;
+        let now_ms = database.environment().now_us().unsigned_abs() / 1_000;
+        let is_recent = database.transaction(read_state).await?.is_some_and(|state| {
+            let next_age_ms = now_ms.abs_diff(state.written_ms()) + self.schedule.every_seconds * 1_000;
+            state.status.restorable_until == after.0 && next_age_ms <= self.schedule.idle_every_ms()
+        });
+        // Nodes of earlier releases would report the backups as overdue.
+        if !is_recent || node.cluster_version() < Some(VERSION_8) {
+            return Ok(false);
+        }
+        let until = engine.begin().await.map_err(store_error)?.read_timestamp();
+        let mut changes = engine.changes(after, until).map_err(store_error)?;
+        Ok(!changes.needs_scan() && block_in_place(|| changes.iter().nth(1).is_none()))
+    }
+
     /// Writes the changes since `after`, and returns the timestamp that they reach.
     async fn write_increment(&self, after: Timestamp, is_last: bool) -> Result<Timestamp, StartError> {
         // From here on, the schedule's status holds the safe point, and only for a limited time.
@@ -282,6 +299,9 @@ impl Jobs {
         let (storage, recipients) = self.open_destination()?;
         if self.is_to_folder() && !block_in_place(|| storage.path().is_dir()) {
             return Err(StartError::Unfinished(format!("{} is gone. Is its disk mounted?", storage.path().display())));
+        }
+        if !is_last && self.is_up_to_date(after).await? {
+            return Ok(after);
         }
         let (round, until, facts) =
             self.begin_round(is_last).await.map(|(round, it, facts)| (round, it.read_timestamp(), facts))?;

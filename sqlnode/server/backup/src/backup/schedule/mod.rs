@@ -15,4 +15,4 @@ mod scheduler;
 pub use driver::run_schedule;
 pub use jobs::BackupNode;
 pub use rows::{Schedule, ScheduleState, request_full_backup, restart_backup_history};
-pub(super) use rows::{delete_rows, read_state, set_schedule};
+pub(super) use rows::{delete_rows, next_round, read_state, set_schedule};

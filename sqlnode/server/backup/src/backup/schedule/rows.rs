@@ -1,6 +1,7 @@
 //! The backup schedule and its status, each stored as JSON in a row of `system.cluster`. They hold no credentials.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use rockpool_cluster::error::StartError;
 use rockpool_database::clock::Timeline;
@@ -21,6 +22,8 @@ const STATUS_ROW: &str = "backup_status_1";
 /// Backups are overdue after two intervals and this long, which covers an election and a retry.
 const OVERDUE_GRACE_SECONDS: u64 = 30;
 const HOUR_SECONDS: u64 = 3_600;
+/// An idle cluster writes one incremental backup in this many intervals, and at least one an hour.
+const IDLE_INTERVALS: u64 = 60;
 const KEEP_SECONDS_MAX: u64 = 3_650 * 24 * HOUR_SECONDS;
 // A survey lists every file and reads every manifest, so their numbers are limited.
 const INCREMENTS_MAX: u64 = 1_000_000;
@@ -65,6 +68,11 @@ impl Schedule {
         let Schedule { destination, recipients, every_seconds, full_every_seconds, keep_seconds, without_keys, .. } =
             self.clone();
         wire::BackupSchedule { destination, recipients, every_seconds, full_every_seconds, keep_seconds, without_keys }
+    }
+
+    /// Returns the interval of incremental backups while nothing changes.
+    pub(super) fn idle_every_ms(&self) -> u64 {
+        self.every_seconds.saturating_mul(IDLE_INTERVALS).min(HOUR_SECONDS) * 1_000
     }
 
     /// Checks the settings, and returns the parsed destination and keys.
@@ -120,17 +128,36 @@ pub struct ScheduleState {
     pub schedule: Schedule,
     pub status: ScheduleStatus,
     pub(in crate::backup) timeline: Timeline,
+    /// See [`Database::unchanged_since_backup_ms`].
+    unchanged_ms: u64,
 }
 
 impl ScheduleState {
     /// Reads this node's replica, which needs no majority. Returns `None` if no backups are scheduled.
     pub fn read_stale(database: &Database) -> Result<Option<ScheduleState>, DbError> {
-        database.run_in_open_transaction(&mut database.begin_stale()?, read_state)
+        let state = database.run_in_open_transaction(&mut database.begin_stale()?, read_state)?;
+        Ok(state.map(|state| state.seen_by(database)))
     }
 
-    /// Returns the latest time that the destination can restore, in milliseconds since 1970, or 0.
-    pub fn restorable_ms(&self) -> u64 {
+    /// Adds what this node knows of the time since the latest backup.
+    pub(in crate::backup) fn seen_by(self, database: &Database) -> ScheduleState {
+        ScheduleState { unchanged_ms: database.unchanged_since_backup_ms().load(Ordering::Relaxed), ..self }
+    }
+
+    /// Returns the time of the latest backup, in milliseconds since 1970, or 0.
+    pub(in crate::backup) fn written_ms(&self) -> u64 {
         self.timeline.time_of(Timestamp(self.status.restorable_until))
+    }
+
+    /// Returns the latest time whose state the destination can restore, or 0. It moves on while nothing changes, but one
+    /// interval behind: a commit may lie between a backup and its record, and the leader needs that long to find it.
+    pub fn restorable_ms(&self) -> u64 {
+        let written_ms = self.written_ms();
+        if self.status.restorable_until == 0 {
+            return written_ms;
+        }
+        let unchanged_ms = self.unchanged_ms.saturating_sub(self.schedule.every_seconds.saturating_mul(1_000));
+        unchanged_ms.clamp(written_ms, written_ms.saturating_add(self.schedule.idle_every_ms()))
     }
 
     /// Returns a line for each failing job, and one if backups are overdue: whatever stops them may also keep the leader
@@ -173,6 +200,7 @@ pub(in crate::backup) fn read_state(tx: &mut Tx<'_>) -> Result<Option<ScheduleSt
         schedule,
         status: read_row(tx, STATUS_ROW)?.unwrap_or_default(),
         timeline: read_timeline(tx)?,
+        unchanged_ms: 0,
     }))
 }
 
@@ -207,7 +235,7 @@ pub(in crate::backup) fn delete_rows(tx: &mut Tx<'_>) -> Result<(), DbError> {
 }
 
 /// Takes the next round's number, also for the last backup of a schedule that has ended.
-pub(super) fn next_round(tx: &mut Tx<'_>) -> Result<u64, DbError> {
+pub(in crate::backup) fn next_round(tx: &mut Tx<'_>) -> Result<u64, DbError> {
     let mut status: ScheduleStatus = read_row(tx, STATUS_ROW)?.unwrap_or_default();
     status.round += 1;
     write_row(tx, STATUS_ROW, &status).map(|()| status.round)
@@ -222,9 +250,10 @@ pub(super) async fn update_status(
     let update = |tx: &mut Tx<'_>| {
         let state = read_state(tx)?.filter(|state| state.schedule == *schedule);
         let changed = || Refusal::new(RefusalKind::FailedPrecondition, "the backup schedule was changed");
-        let mut status = state.ok_or_else(changed)?.status;
+        let before = state.ok_or_else(changed)?.status;
+        let mut status = before.clone();
         change(&mut status);
-        write_row(tx, STATUS_ROW, &status).map(|()| status)
+        if status == before { Ok(status) } else { write_row(tx, STATUS_ROW, &status).map(|()| status) }
     };
     database.transaction(update).await
 }
@@ -243,9 +272,20 @@ mod tests {
             ..Default::default()
         };
         let status = ScheduleStatus { restorable_until: Timestamp::from_wall_ms(100_000).0, ..Default::default() };
-        let state =
-            ScheduleState { schedule: Schedule::from_wire(wire).unwrap(), status, timeline: Timeline::default() };
+        let state = ScheduleState {
+            schedule: Schedule::from_wire(wire).unwrap(),
+            status,
+            timeline: Timeline::default(),
+            unchanged_ms: 0,
+        };
         assert!(state.problems(140_000_000).is_empty());
         assert_eq!(state.problems(141_000_000), ["overdue: the last backup is 41 s old"]);
+
+        let is_overdue = |unchanged_s: u64, now_s: i64| {
+            !ScheduleState { unchanged_ms: unchanged_s * 1_000, ..state.clone() }.problems(now_s * 1_000_000).is_empty()
+        };
+        assert!(!is_overdue(300, 300), "an idle cluster needs no backup");
+        assert!(is_overdue(300, 336), "the change at 300 s is still in no backup");
+        assert!(is_overdue(441, 441), "even an idle cluster writes one in 60 intervals");
     }
 }

@@ -45,6 +45,8 @@ pub(super) struct Scheduler {
     full_every: Duration,
     /// The latest survey, or `None` while the destination's state is unknown.
     survey: Option<Survey>,
+    /// Where the next incremental backup would begin, as last known. A new full backup may be ahead of it.
+    pub(super) chain_end: Option<Timestamp>,
     /// True while a survey or an incremental backup runs.
     is_busy: bool,
     is_full_running: bool,
@@ -62,6 +64,7 @@ impl Scheduler {
             every,
             full_every,
             survey: None,
+            chain_end: None,
             is_busy: false,
             is_full_running: false,
             is_survey_outdated: false,
@@ -96,6 +99,7 @@ impl Scheduler {
                 self.full_retry_delay = (2 * self.full_retry_delay).min(FULL_RETRY_DELAY_MAX);
             }
         }
+        self.chain_end = self.survey.map_or(self.chain_end, |survey| survey.continue_after);
     }
 
     /// Brings the next incremental backup forward, because a full disk waits for it to release old versions.
