@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use rockpool_os::memory::budgeted;
 use rockpool_proto::{Epoch, PoolId};
 use rockpool_trust::{Action, Commit, Ledger, RuleViolation};
 use rockpool_types::Value;
@@ -39,7 +40,8 @@ impl Cached {
     /// Stores a ledger as the most recently used, after evicting what is over the limits.
     fn put(&mut self, pool: PoolId, ledger: Arc<Ledger>) {
         self.remove(pool);
-        while (self.ledgers.len() >= CACHED_LEDGERS_MAX || self.commits > CACHED_COMMITS_MAX)
+        while (self.ledgers.len() >= budgeted(CACHED_LEDGERS_MAX)
+            || self.commits > budgeted(CACHED_COMMITS_MAX as usize) as u64)
             && let Some(oldest) = self.by_use.values().next().copied()
         {
             self.remove(oldest);

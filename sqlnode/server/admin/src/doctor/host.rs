@@ -79,10 +79,10 @@ fn judge_open_files(limit: u64) -> Finding {
 
 fn judge_memory(mib: u64, sql_memory: Option<usize>) -> Finding {
     let sql_mib = sql_memory.map_or(0, |bytes| bytes as u64 / MIB);
-    let advice = "Give the node 1 GiB or more, and keep sql_memory below half of it, or the kernel may kill the node";
+    let advice = "Give the node 256 MiB or more, and keep sql_memory below half of it, or the kernel may kill the node";
     Finding::new(
         "limits",
-        Level::of(sql_mib >= mib, mib < 900 || sql_mib > mib / 2),
+        Level::of(sql_mib >= mib, mib < 230 || sql_mib > mib / 2),
         format!("{mib} MiB of memory"),
         advice,
     )

@@ -67,7 +67,9 @@ impl FeedService {
         let (cursor, engine) = (self.first_cursor(&request, called_at).await?, self.engine.clone());
         let feed = run_blocking(move || {
             let history = engine.history().map_err(engine_status)?;
-            ChangeFeed::open(&history, filter, cursor, FeedLimits::default()).map_err(feed_status)
+            let mut limits = FeedLimits::default();
+            limits.scan_keys_bytes = rockpool_os::memory::budgeted(limits.scan_keys_bytes);
+            ChangeFeed::open(&history, filter, cursor, limits).map_err(feed_status)
         })
         .await?;
         let (replies, receiver) = mpsc::channel(1);

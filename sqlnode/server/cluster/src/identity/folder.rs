@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use rockpool_proto::NodeId;
@@ -50,10 +50,8 @@ impl DataFolder {
         make_folder(path)?;
         permissions::check_ownership(path)?;
         make_folder(&path.join("tls"))?;
-        // Restrict the store to its owner, even inside a world-readable data folder.
-        let store = path.join("store");
-        make_folder(&store)?;
-        fs::set_permissions(&store, fs::Permissions::from_mode(0o700)).map_err(StartError::io("protect", &store))?;
+        make_folder(&path.join("store"))?;
+        permissions::protect_contents(path)?;
         let lock_path = path.join("LOCK");
         let mut options = permissions::no_follow_open_options();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
@@ -145,10 +143,8 @@ impl DataFolder {
         }
         // Discard an unfinished restore. The store may be a symlink to another disk, so only clear its subfolders. They
         // were empty when the restore marker was written.
-        let clear = |entry: fs::DirEntry| {
-            let filled = fs::read_dir(entry.path()).is_ok_and(|mut entries| entries.next().is_some());
-            if filled { fs::remove_dir_all(entry.path()) } else { Ok(()) }
-        };
+        let clear =
+            |entry: fs::DirEntry| if holds_store_files(&entry) { fs::remove_dir_all(entry.path()) } else { Ok(()) };
         let cleared = fs::read_dir(&store).and_then(|mut entries| entries.try_for_each(|entry| clear(entry?)));
         cleared.map_err(StartError::io("empty", &store))
     }
@@ -227,8 +223,11 @@ fn count_members(folder: &Path) -> Option<usize> {
 
 /// Returns whether any subfolder of the store contains a file. Top-level files, such as locks, are not data.
 fn contains_store_files(store: &Path) -> bool {
-    let folders = fs::read_dir(store).into_iter().flatten().flatten().map(|entry| entry.path());
-    folders.filter_map(|folder| fs::read_dir(folder).ok()).any(|mut entries| entries.next().is_some())
+    fs::read_dir(store).into_iter().flatten().flatten().any(|entry| holds_store_files(&entry))
+}
+
+fn holds_store_files(entry: &fs::DirEntry) -> bool {
+    entry.file_name() != "lost+found" && fs::read_dir(entry.path()).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 /// Returns true if a restore into the folder has not finished.
@@ -291,7 +290,7 @@ pub fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, StartError
 /// Reads a small text file, or returns `None` if it does not exist. Bytes that are not text are replaced, so that the
 /// caller reports them like any other damage.
 pub fn read_small_file(path: &Path) -> Result<Option<String>, StartError> {
-    let file = match permissions::no_follow_open_options().read(true).open(path) {
+    let file = match permissions::no_follow_open_options().read(true).open(permissions::resolve_mounted_secret(path)) {
         Ok(file) => file,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(StartError::Io { action: "read", path: path.to_owned(), source }),

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use argon2::{Algorithm, Argon2, Params, Version};
 use parking_lot::Mutex;
+use rockpool_os::memory::budgeted;
 use tokio::sync::oneshot;
 use zeroize::Zeroizing;
 
@@ -86,7 +87,7 @@ impl Drop for HashPermit {
 impl PasswordHasher {
     /// Creates a hasher with the default cost parameters.
     pub(crate) fn new(environment: &dyn Environment) -> Self {
-        let scheduler = Scheduler { queue: FairQueue::new(CONCURRENT_HASHES_MAX), waiting: HashMap::new() };
+        let scheduler = Scheduler { queue: FairQueue::new(budgeted(CONCURRENT_HASHES_MAX)), waiting: HashMap::new() };
         Self {
             scheduler: Arc::new(Mutex::new(scheduler)),
             decoy: PasswordHash {
