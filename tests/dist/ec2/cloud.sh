@@ -16,11 +16,12 @@ in_vpc() { ip netns exec vpc "$@"; }
 create_cloud() {
   local new_key=(-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 1)
   mkdir -p "$CLOUD/weed"
-  # One certificate serves S3 and TURN over TLS.
+  # One certificate serves S3, ACME and TURN over TLS.
   openssl req -x509 "${new_key[@]}" -subj /CN=test-ca -keyout "$CLOUD/ca.key" -out "$CLOUD/ca.pem"
   openssl req -x509 "${new_key[@]}" -subj /CN=server -keyout "$CLOUD/server.key" -out "$CLOUD/server.pem" \
     -CA "$CLOUD/ca.pem" -CAkey "$CLOUD/ca.key" -addext basicConstraints=CA:FALSE \
-    -addext "subjectAltName=DNS:$S3_NAME,DNS:*.$S3_NAME,DNS:turn.example.org"
+    -addext "subjectAltName=DNS:$S3_NAME,DNS:*.$S3_NAME,DNS:turn.example.org,IP:$INTERNET_HOST"
+  start_acme_authority "$CLOUD" server
   join_lan vpc 100
   in_vpc sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.{all,default}.send_redirects=0
   in_vpc nft -f - <<END
@@ -123,7 +124,11 @@ answer_aws() {
   case "$1 $2" in
     'ec2 create-vpc' | 'ec2 create-internet-gateway' | 'ec2 describe-route-tables' | 'ec2 create-subnet' | 'ec2 describe-images')
       echo "id-$(next_number id)" ;;
-    'ec2 wait' | 'ec2 attach-internet-gateway' | 'ec2 create-route' | 'iam create-user') ;;
+    'ec2 wait')
+      # A new VPC is not visible at once, and only the first of these waiters retries then.
+      [ "$3" != vpc-exists ] || touch "$CLOUD/vpc-visible"
+      [ "$3" != vpc-available ] || [ -e "$CLOUD/vpc-visible" ] || { echo InvalidVpcID.NotFound >&2; return 1; } ;;
+    'ec2 attach-internet-gateway' | 'ec2 create-route' | 'iam create-user') ;;
     's3api put-bucket-lifecycle-configuration') jq --exit-status .Rules <<<"${option[lifecycle-configuration]}" >/dev/null ;;
     'ec2 import-key-pair') cp "$OPERATOR_FOLDER/${option[public-key-material]#fileb://}" "$CLOUD/key.pub" ;;
     'ec2 create-security-group')
