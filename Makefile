@@ -21,6 +21,7 @@ SEED :=
 CASES :=
 STAGES :=
 BASE :=
+ARCH :=
 PROFILE := debug
 export CARGO
 
@@ -29,8 +30,12 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 DESKTOP_FLAGS := --release --locked --manifest-path peer/desktop/Cargo.toml --target-dir $(TARGET)/desktop
 # Nothing is built where BIN names the programs, in another user's checkout (`sudo make install`), or without cargo.
 PROGRAMS := $(shell [ -z "$(BIN)" ] && [ -O Makefile ] && command -v $(firstword $(CARGO)) >/dev/null && echo programs)
-DIST_BIN := $(or $(BIN),$(TARGET)/lto)
-DIST_PROGRAMS := $(if $(PROGRAMS),programs-lto $(if $(filter no,$(DESKTOP)),,desktop))
+# ARCH, unless that is this machine's.
+CROSS := $(if $(ARCH),$(filter-out $(shell dpkg --print-architecture),$(ARCH)))
+$(if $(filter-out arm64,$(CROSS)),$(error ARCH is arm64, or this machine's architecture))
+DIST_BIN := $(or $(BIN),$(TARGET)/$(if $(CROSS),cross/aarch64-unknown-linux-gnu/)lto)
+DIST_ENV := ARCH=$(ARCH) BIN='$(DIST_BIN)' DIST='$(or $(DIST),$(TARGET)/dist$(CROSS:%=-%))'
+DIST_PROGRAMS := $(if $(PROGRAMS),$(if $(CROSS),programs-arm64,programs-lto $(if $(filter no,$(DESKTOP)),,desktop)))
 
 # No target is a file.
 .PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile)
@@ -70,6 +75,9 @@ programs: web ## Build only rockpool and rockpool-node, with their pages, into t
 programs-lto: web ## Build rockpool and rockpool-node with link-time optimisation, as for `make dist`, into target/lto
 	$(CARGO) build --profile lto --locked --workspace --bin rockpool --bin rockpool-node
 
+programs-arm64: web ## The same for arm64, into target/cross; installs the cross compiler
+	@scripts/arm64
+
 desktop: ## Build rockpool-desktop into target/release; installs WebKitGTK's headers
 	@scripts/lab gcc pkg-config libwebkit2gtk-4.1-dev libayatana-appindicator3-1 librsvg2-common
 	$(CARGO) build $(DESKTOP_FLAGS)
@@ -81,9 +89,9 @@ install: $(PROGRAMS) ## Install both programs with man pages, completions and do
 uninstall: ## Remove what `make install` installed, but no data; PREFIX=/usr/local, DESTDIR=
 	@scripts/packaging/files/install.sh --uninstall
 
-dist: $(DIST_PROGRAMS) ## Debian packages, a tarball, the node's image, a Compose file and checksums, into target/dist; DESKTOP=no
+dist: $(DIST_PROGRAMS) ## Debian packages, a tarball, the node's image, a Compose file and checksums, into target/dist; DESKTOP=no, ARCH=arm64
 	$(if $(filter desktop,$(DIST_PROGRAMS)),install -t '$(DIST_BIN)' $(TARGET)/release/rockpool-desktop)
-	@BIN='$(DIST_BIN)' scripts/packaging/dist
+	@$(DIST_ENV) scripts/packaging/dist
 
 setup: ## Before using cargo by hand: install the tools (Debian; elsewhere it names them), and compile RocksDB for both builds
 	@scripts/setup
@@ -132,8 +140,8 @@ squall: ## Check that fault injection detects a lying disk, then run it for a mi
 upgrade: $(if $(NEW),,programs) ## Roll a cluster from the last release to this tree and back, and compile its examples; OLD=, NEW=
 	@scripts/upgrade
 
-dist-test: dist ## Install and use each of those on minimal Debian 12 machines (root or sudo); ONLY=packages,containers or ec2
-	@BIN='$(DIST_BIN)' tests/dist/run $$(tr , ' ' <<<'$(ONLY)')
+dist-test: dist ## Install and use each of those on minimal Debian 12 machines (root or sudo); ONLY=packages,containers, or ec2, or home, ARCH=arm64
+	@$(DIST_ENV) tests/dist/$(or $(CROSS),run) $$(tr , ' ' <<<'$(ONLY)')
 
 install-test: ## Install as the README says and with cargo, use the result, and package in a new clone; ONLY=readme,cargo,prebuilt
 	@tests/dist/from-source $$(tr , ' ' <<<'$(ONLY)')
@@ -223,6 +231,10 @@ bench: build ## Measure what docs/reference/performance.md states
 
 bench-engine: build ## The store against its goals, beside Debian's postgresql and etcd-server: 25 minutes, into target/bench
 	target/release/rockpool-bench engine --against etcd,postgres
+
+household: build ## A small node's disk writes while its pool is idle, then its memory under load; MINUTES=10, MIB=256 caps it (root)
+	@scripts/lab curl postgresql-client
+	@scripts/household $(MINUTES) $(MIB)
 
 AGAINST ?= rsync,croc,syncthing
 ROUNDS ?= 1

@@ -24,3 +24,8 @@ make_work_folder() {
 reproducible_tar() {
   tar --create --format=gnu --sort=name --mtime="@$SOURCE_DATE_EPOCH" --numeric-owner --owner=0 --group=0 "$@"
 }
+
+# Runs a program from $BIN. `dist` sets $FOREIGN to the output of `sysroot` if the programs are cross-compiled.
+run_program() { # PROGRAM [ARGUMENT...]
+  ${FOREIGN:+qemu-aarch64 -L "$FOREIGN/root"} "$BIN/$1" "${@:2}"
+}

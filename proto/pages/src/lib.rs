@@ -35,7 +35,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
     frame-ancestors 'none'";
 
 /// The files besides `index.html` whose names stay the same in every build, so that caches must revalidate them.
-const UNHASHED_FILES: [&str; 2] = ["service-worker.js", "manifest.webmanifest"];
+const UNHASHED_FILES: [&str; 3] = ["service-worker.js", "manifest.webmanifest", "licenses.txt"];
 
 /// The content encodings and their file extensions, best first.
 const ENCODINGS: [(&str, &str); 2] = [("br", "br"), ("gzip", "gz")];

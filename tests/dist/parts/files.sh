@@ -15,6 +15,7 @@ licenses() {
     grep "^$component " "$docs/rockpool-node/copyright"
     zgrep "^$component .*: .*LICENSE" "$docs/rockpool-node/third-party-licenses.txt.gz"
   done
+  zgrep "Copyright.*Martin Porter" "$docs/rockpool-node/third-party-licenses.txt.gz"
 }
 
 # Docker itself is not run; its manifest is read by skopeo.
