@@ -208,6 +208,7 @@ pub(crate) fn common_options() -> Options {
     options.set_max_log_file_size(4 << 20);
     // Otherwise an idle database appends its statistics to that log every ten minutes.
     options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
     options
 }
 

@@ -5,8 +5,8 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// `ERROR_ACCESS_DENIED`, `ERROR_SHARING_VIOLATION` and `ERROR_LOCK_VIOLATION`.
-const HELD_ERRORS: &[i32] = if cfg!(windows) { &[5, 32, 33] } else { &[] };
+use crate::file::HELD_ERRORS;
+
 /// The pauses double from 1 ms, so a lasting refusal is reported after two seconds.
 const RETRIES_MAX: u32 = 11;
 

@@ -9,10 +9,7 @@ const SCARCE_BYTES: u64 = 128 << 20;
 
 /// Returns the machine's memory, or this process's cgroup limit if that is lower.
 pub fn total_bytes() -> Option<u64> {
-    let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| parse_total(&text));
-    #[cfg(unix)]
-    let machine = machine.into_iter().chain(crate::memory_limit_bytes()).min();
-    machine
+    crate::machine::total_memory_bytes()
 }
 
 /// Scales a size or a count to the memory that the process had at the first call. The result is at least 1.
@@ -26,11 +23,6 @@ fn scale(full: usize, total_bytes: Option<u64>) -> usize {
     (full as u128 * u128::from(total_bytes)).div_ceil(AMPLE_BYTES.into()).max(1) as usize
 }
 
-fn parse_total(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    line.trim().strip_suffix("kB")?.trim().parse::<u64>().ok()?.checked_mul(1 << 10)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -40,6 +32,5 @@ mod tests {
         let totals = [Some(0), Some(256 << 20), Some(1 << 30), Some(u64::MAX), None];
         assert_eq!(totals.map(|total| scale(128, total)), [8, 16, 64, 128, 128]);
         assert_eq!(totals.map(|total| scale(2, total)), [1, 1, 1, 2, 2]);
-        assert_eq!(parse_total("MemFree: 1 kB\nMemTotal:       4030464 kB\n"), Some(4_030_464 << 10));
     }
 }

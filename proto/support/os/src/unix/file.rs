@@ -16,6 +16,9 @@ pub use super::kernel::{drop_cached_pages, punch_hole};
 /// `read_exact_at` and `write_all_at`. Callers must not rely on the file's cursor afterwards.
 pub use std::os::unix::fs::FileExt as PositionedIo;
 
+/// No call fails because another program has a file open.
+pub(crate) const HELD_ERRORS: &[i32] = &[];
+
 /// Opens a file for reading, without following a symbolic link or blocking on a pipe.
 pub fn open_without_following(path: &Path) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;

@@ -69,8 +69,16 @@ pub(super) fn reported_umask() -> Option<u32> {
 
 /// Returns the available memory, or the cgroup limit if that is lower.
 pub fn available_memory_bytes() -> Option<u64> {
+    limited_memory_bytes("MemAvailable:")
+}
+
+pub(crate) fn total_memory_bytes() -> Option<u64> {
+    limited_memory_bytes("MemTotal:").or_else(memory_limit_bytes)
+}
+
+fn limited_memory_bytes(label: &str) -> Option<u64> {
     let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let kib: u64 = info.split_once("MemAvailable:")?.1.split_whitespace().next()?.parse().ok()?;
+    let kib: u64 = info.split_once(label)?.1.split_whitespace().next()?.parse().ok()?;
     Some(kib.saturating_mul(1024).min(memory_limit_bytes().unwrap_or(u64::MAX)))
 }
 

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 pub use super::kernel::available_memory_bytes;
+pub(crate) use super::kernel::total_memory_bytes;
 
 /// The environment variable that names the user's own folder.
 pub const USER_FOLDER_VARIABLE: &str = "HOME";

@@ -62,3 +62,8 @@ pub fn enlarge_buffers(socket: &UdpSocket, bytes: usize) -> usize {
     let _ = sockopt::set_socket_send_buffer_size(socket, bytes);
     sockopt::socket_recv_buffer_size(socket).unwrap_or(0)
 }
+
+/// Returns `None`, since no node runs on this system.
+pub(crate) fn total_memory_bytes() -> Option<u64> {
+    None
+}

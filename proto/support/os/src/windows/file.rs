@@ -8,6 +8,8 @@ use std::path::Path;
 
 use super::win32::ERROR_STOPPED_ON_SYMLINK;
 
+/// `ERROR_ACCESS_DENIED`, `ERROR_SHARING_VIOLATION` and `ERROR_LOCK_VIOLATION`: another program may hold the file.
+pub(crate) const HELD_ERRORS: &[i32] = &[5, 32, 33];
 /// The start of 1970 in the units of file times, which count 100 ns since 1601.
 const UNIX_EPOCH_TICKS: i128 = 116_444_736_000_000_000;
 

@@ -22,3 +22,8 @@ pub fn downloads_folder() -> Option<PathBuf> {
 pub fn available_memory_bytes() -> Option<u64> {
     Some(winsafe::GlobalMemoryStatusEx().ok()?.ullAvailPhys)
 }
+
+/// Returns `None`, since no node runs on this system.
+pub(crate) fn total_memory_bytes() -> Option<u64> {
+    None
+}
