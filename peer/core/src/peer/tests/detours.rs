@@ -1,5 +1,6 @@
 //! Tests of present devices that cannot link to each other.
 
+use bytes::Bytes;
 use rockpool_trust::Action;
 
 use super::world::World;
@@ -9,8 +10,9 @@ const ANN: usize = 0;
 const BOB: usize = 1;
 const EVE: usize = 2;
 const SECOND_US: u64 = 1_000_000;
+const WITHOUT_DETOURS: Features = Features(Features::SUPPORTED.0 & !Features::DETOURS.0);
 
-/// Starts a pool in which the pairs in `cut` have never had a link.
+/// Starts a pool in which the pairs in `cut`, each with the lower number first, have never had a link.
 fn start_pool(devices: u8, mailbox: bool, cut: impl IntoIterator<Item = (usize, usize)>) -> World {
     let mut world = World::with_ledger(38, &Vec::from_iter(1..=devices));
     world.cut.extend(cut);
@@ -78,6 +80,40 @@ fn mailbox_forwards_at_once_and_is_not_polled_more_often() {
 }
 
 #[test]
+fn note_that_was_altered_or_is_from_another_device_causes_no_poll() {
+    let mut world = start_pool(3, true, [(ANN, BOB), (BOB, EVE)]);
+    world.signals.clear();
+    world.send_text(ANN, "hello");
+    world.run_for(5 * SECOND_US);
+    let keys = DeviceKeys::from_secret(&world.nodes[ANN].keys);
+    // This is how an earlier release sees a note.
+    let is_note = |it: &Bytes| signal::Signal::open(it.clone(), keys.public()) == Err(signal::SignalError::Unknown);
+    let note = world.signals.iter().map(|(.., payload)| payload.clone()).find(is_note).unwrap();
+    let mut altered = note.to_vec();
+    *altered.last_mut().unwrap() ^= 1;
+    let cases = [(ANN, BOB, altered.into()), (EVE, BOB, note.clone()), (ANN, EVE, note.clone()), (ANN, BOB, note)];
+    let polls = cases.map(|(from, to, payload)| {
+        let before = world.mailbox.calls;
+        world.deliver_input(to, Input::Signal { from: world.nodes[from].id, payload });
+        world.mailbox.calls - before
+    });
+    assert_eq!(polls, [0, 0, 0, 1]);
+}
+
+#[test]
+fn member_of_an_earlier_release_forwards_only_when_it_compares_heads() {
+    let mut world = World::with_ledger(38, &[1, 2, 3]);
+    world.features = Some(WITHOUT_DETOURS);
+    world.cut_links(ANN, BOB);
+    (0..3).for_each(|node| world.start(node));
+    world.run_for(25 * SECOND_US);
+    world.send_text(ANN, "hello");
+    world.run_for(10 * SECOND_US);
+    assert!(world.visible_texts(BOB).is_empty());
+    world.run_until(10 * SECOND_US, |world| world.visible_texts(BOB) == ["hello"]);
+}
+
+#[test]
 fn mailbox_keeps_up_with_more_messages_than_there_may_be_notes() {
     let mut world = start_pool(2, true, [(ANN, BOB)]);
     for _ in 0..100 {
@@ -110,7 +146,7 @@ fn without_a_member_or_the_mailbox_the_cluster_gets_only_the_signals_of_links() 
 
 #[test]
 fn fully_linked_pool_sends_no_more_than_without_detours() {
-    let traffic = [Features::SUPPORTED, Features(Features::SUPPORTED.0 & !Features::DETOURS.0)].map(|features| {
+    let traffic = [Features::SUPPORTED, WITHOUT_DETOURS].map(|features| {
         let mut world = World::with_ledger(38, &[1, 2, 3]);
         world.features = Some(features);
         (0..3).for_each(|node| world.start(node));
