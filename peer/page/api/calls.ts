@@ -81,6 +81,7 @@ interface Replies extends Record<WithoutResult, void> {
   words: Rust.SafetyNumbers;
   settings: Rust.Settings;
   set_mailbox: Rust.Settings;
+  set_relay: Rust.Settings;
   unread: Rust.UnreadCounts[];
   push_key: string;
   saved: Rust.SavedList;

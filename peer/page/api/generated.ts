@@ -210,6 +210,14 @@ export type NewInvite = { link: string, web_link: string | null, expires_ms: num
 
 export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, muted: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
+export type Obstacle =
+  | "no_cluster"
+  | "no_answer"
+  | "no_servers"
+  | "no_relay"
+  | "relay_refused"
+  | "no_path";
+
 export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
@@ -254,7 +262,7 @@ export type PoolChangeKind =
 
 export type PoolLog = { changes: Array<PoolChange>, reads_from_ms: number };
 
-export type PoolProblem = { kind: ProblemKind, can_write: boolean, reason: WarningView };
+export type PoolProblem = { kind: ProblemKind, can_write: boolean, reason: WarningView, unreachable: Array<UnreachableDevice> };
 
 export type PoolsRequest =
   | { "kind": "pools" }
@@ -273,6 +281,7 @@ export type PoolsRequest =
   | { "kind": "verify", pool: string, account: string, key: string }
   | { "kind": "settings", pool: string, change?: SettingsChange }
   | { "kind": "set_mailbox", pool: string, on: boolean }
+  | { "kind": "set_relay", pool: string, on: boolean }
   | { "kind": "unread" }
   | { "kind": "push_key" }
   | { "kind": "subscribe_push", endpoint: string }
@@ -293,6 +302,7 @@ export type ProblemKind =
   | "unknown_device"
   | "withheld"
   | "no_key"
+  | "unreachable"
   | "unknown";
 
 export type ProgressView = { offer: string, done_bytes: number, total_bytes: number, done_files: number, total_files: number, bytes_per_second: number, seeders: number, waiting: string | null };
@@ -340,6 +350,7 @@ export type Remedy =
   | { "kind": "check_proposals" }
   | { "kind": "check_reports" }
   | { "kind": "check_usage" }
+  | { "kind": "check_connection" }
   | { "kind": "unknown" };
 
 export type RenameReason =
@@ -516,7 +527,7 @@ export type ServerValue =
   | Array<UnreadCounts>
   | string;
 
-export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
+export type Settings = { relay: boolean, inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
 
 export type SettingsChange = { inviters?: AllowedRoles, announcers?: AllowedRoles, guests?: boolean, history?: HistoryAccess, keep_seconds?: number | null };
 
@@ -546,11 +557,13 @@ export type StrokeView = { id: string, layer: string, ink: Ink };
 
 export type SvgCursor = { layer: string, bounds: [number, number, number, number] | null };
 
-export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
+export type TabMeasurements = { has_pipes: boolean, servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
 export type Thumbnail = { name: string, jpeg: string };
 
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, relays_files: boolean, accepted: Array<AcceptedDevice> };
+
+export type UnreachableDevice = { obstacle: Obstacle, through: DeviceView | null, by_mailbox: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
 export type UnreadCounts = { pool_id: string, messages: number, whispers: number, mentions: number, announcements: number, more: boolean };
 

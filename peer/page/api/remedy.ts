@@ -54,6 +54,7 @@ function advice({ kind }: Remedy): string | undefined {
     case "add_server":
     case "send_as_file":
     case "offer_in_place":
+    case "check_connection":
     case "check_history":
     case "check_members":
     case "check_saved":

@@ -1,9 +1,10 @@
 // Whether this device is fit for a pool, and if not, why.
 
-import { For, Show, createResource, onCleanup } from "solid-js";
-import type { Check } from "../api";
-import { useApp } from "../context";
+import { For, Show, createResource, onCleanup, useContext } from "solid-js";
+import type { Check, UnreachableDevice } from "../api";
+import { PoolContext, useApp } from "../context";
 import { t } from "../i18n";
+import { explain, unreachable } from "../people/reachability";
 import { Loaded, Waiting } from "../ui/Loaded";
 import { capital, sentence } from "../ui/sentence";
 import { Panel, Sheet } from "../ui/Sheet";
@@ -14,6 +15,7 @@ const VERDICTS = { met: t("OK"), weak: t("Limited"), not_met: t("Problem"), unkn
 /** By the name of a check. Those of the browser come with a translated name. */
 const NAMES: Record<string, string> = {
   cluster: t("Server"),
+  member: t("Connection"),
   room: t("Storage space"),
   clock: t("Clock"),
   stun: t("STUN server"),
@@ -28,7 +30,15 @@ const NAMES: Record<string, string> = {
   ports: t("Ports"),
 };
 
+function checkMember(device: UnreachableDevice): Check {
+  const { who, why, remedy } = explain(device);
+  return { name: "member", verdict: "not_met", value: null, found: who, means: why, advice: remedy };
+}
+
+const limitsReach = ({ name, verdict }: Check) => name === "relay" && verdict === "weak";
+
 export function Doctor() {
+  const pool = useContext(PoolContext);
   const { device, home } = useApp();
   const leaving = new AbortController();
   onCleanup(() => leaving.abort());
@@ -50,15 +60,22 @@ export function Doctor() {
         <Show when={!own.loading} fallback={<Waiting>{t("Measuring. This takes some seconds…")}</Waiting>}>
           <Loaded from={own} retry={again}>
             {(found) => {
-              const fit = () => found().fit && !unfitBrowser();
+              // The status is newer than the program's own checks of members, and can be translated.
+              const checks = () => [
+                ...unreachable(pool?.status()).map(checkMember),
+                ...found().checks.filter((it) => it.name !== "member"),
+              ];
+              const fit = () => checks().every((it) => it.verdict !== "not_met") && !unfitBrowser();
+              const praise = () =>
+                checks().some(limitsReach)
+                  ? t("This device may not reach every member.")
+                  : t("This device has everything that a pool needs.");
               return (
                 <>
                   <p class="note" classList={{ bad: !fit() }} role="status">
-                    {fit()
-                      ? t("This device has everything that a pool needs.")
-                      : t("This device lacks something that a pool needs.")}
+                    {fit() ? praise() : t("This device lacks something that a pool needs.")}
                   </p>
-                  <Checks all={found().checks} />
+                  <Checks all={checks()} />
                 </>
               );
             }}

@@ -12,7 +12,7 @@ import { Loaded } from "../ui/Loaded";
 import { Panel, Sheet } from "../ui/Sheet";
 import { IgnoredPeople } from "./Ignoring";
 import { Person } from "./Person";
-import { devicesHere } from "./presence";
+import { devicesHere, presenceOf } from "./presence";
 import { Reports } from "./Reports";
 import { RANK, useRank } from "./roles";
 
@@ -60,7 +60,13 @@ export function People() {
             <For each={listed()} fallback={<li class="muted">{t("Nobody is called that.")}</li>}>
               {(id) => {
                 const member = createMemo<MemberView>((last) => byId().get(id) ?? last!);
-                return <Person member={member()} here={isHere(member())} onReport={askReports} />;
+                return (
+                  <Person
+                    member={member()}
+                    presence={presenceOf(pool.status(), member().devices)}
+                    onReport={askReports}
+                  />
+                );
               }}
             </For>
           </ul>

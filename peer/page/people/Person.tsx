@@ -21,7 +21,13 @@ const ROLES: Record<RoleName, string> = {
   owner: t("Owner: also sets rules and roles"),
 };
 
-export function Person(props: { member: MemberView; here: boolean; onReport(): void }) {
+const PRESENCE = {
+  online: { tone: "good", text: t("online") },
+  unreachable: { tone: "warn", text: t("can't be reached") },
+  offline: { tone: "muted", text: t("offline") },
+};
+
+export function Person(props: { member: MemberView; presence: keyof typeof PRESENCE; onReport(): void }) {
   const pool = usePool();
   const [open, setOpen] = createSignal(false);
   return (
@@ -48,9 +54,7 @@ export function Person(props: { member: MemberView; here: boolean; onReport(): v
             {props.member.me && ` ${t("(you)")}`}
           </span>
         </span>
-        <span class={`people-presence small ${props.here ? "good" : "muted"}`}>
-          {props.here ? t("online") : t("offline")}
-        </span>
+        <span class={`people-presence small ${PRESENCE[props.presence].tone}`}>{PRESENCE[props.presence].text}</span>
         <Icon path={open() ? "M6 15l6-6 6 6" : "M6 9l6 6 6-6"} />
       </button>
       <Show when={open()}>

@@ -5,6 +5,7 @@ import type { Calls, Settings } from "../api";
 import { useApp, usePool } from "../context";
 import { moment, t, tn, tx } from "../i18n";
 import { RANK, useRank } from "../people/roles";
+import { namesLoopback } from "../text/loopback";
 import { Copyable } from "../ui/Copyable";
 import { Choice, type Entered, Form, Tick } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
@@ -72,6 +73,13 @@ function ShownInvite(props: { made: Made; settings: Settings }) {
         {props.settings.history === "all" && `${t("They can read what was said before.")} `}
         {t("The link is shown only now.")}
       </p>
+      <Show when={namesLoopback(link())}>
+        <p class="note warn">
+          {tx("This link and its QR code work on this machine only. For other devices, the operator runs {code}.", {
+            code: <code>rockpool-node setup</code>,
+          })}
+        </p>
+      </Show>
       <Qr text={link()} label={t("The link as a QR code")} />
       <Copyable label={t("Invite link")} text={link()}>
         <Show when={"share" in navigator}>

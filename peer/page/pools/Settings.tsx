@@ -40,6 +40,11 @@ const choices = (now: Rules): { name: keyof Rules; label: string; among: Record<
     label: t("Mailbox for members who are offline"),
     among: { false: t("Off: the server holds no messages"), true: t("On: encrypted on the server") },
   },
+  {
+    name: "relay",
+    label: t("Relay servers"),
+    among: { true: t("Allowed where no direct path works"), false: t("Refused: some devices may not connect") },
+  },
 ];
 
 export function Settings() {
@@ -47,7 +52,7 @@ export function Settings() {
   const [pool, rank] = [usePool(), useRank()];
   const [rules, { refetch, mutate }] = createResource(() => device.ask("settings", { pool: pool.id }));
 
-  async function save(before: Rules, { mailbox, ...entered }: Entered) {
+  async function save(before: Rules, { mailbox, relay, ...entered }: Entered) {
     const wanted = {
       ...entered,
       guests: entered.guests === "true",
@@ -73,6 +78,7 @@ export function Settings() {
       if (!on && !(await confirm(t("The server will delete the messages that it holds."), t("Turn it off")))) return;
       await device.ask("set_mailbox", { pool: pool.id, on });
     }
+    if (relay !== String(before.relay)) await device.ask("set_relay", { pool: pool.id, on: !before.relay });
     mutate(await device.ask("settings", { pool: pool.id, change }));
     notify(t("The settings are saved."));
   }

@@ -5,6 +5,7 @@ import { setUnkept, unkept } from "../account/unkept";
 import { type WarningView, warningText } from "../api";
 import { useApp, usePool } from "../context";
 import { list, t, tx } from "../i18n";
+import { explain, unreachable } from "../people/reachability";
 import { sentence } from "../ui/sentence";
 import { watched } from "../ui/watched";
 import { CLUSTER_GRACE_MS, WARNINGS_MAX } from "./limits";
@@ -24,7 +25,9 @@ export function Banners() {
   const [warnings, setWarnings] = createSignal<WarningView[]>([]);
   pool.on("warning", (warning) =>
     setWarnings((all) =>
-      all.some(({ text }) => text === warning.text) ? all : [...all, warning].slice(0, WARNINGS_MAX),
+      warning.remedy?.kind === "check_connection" || all.some(({ text }) => text === warning.text)
+        ? all
+        : [...all, warning].slice(0, WARNINGS_MAX),
     ),
   );
   const changed = () => pool.members().flatMap((it) => (it.standing === "changed" ? [it.login_name] : []));
@@ -62,7 +65,10 @@ export function Banners() {
           </Show>
         </p>
       </Show>
-      <Show when={pool.status().problem}>
+      <Show when={connected()}>
+        <Unreachable />
+      </Show>
+      <Show when={pool.status().problem?.kind !== "unreachable" && pool.status().problem}>
         {(problem) => (
           <p class="note row" classList={{ warn: problem().can_write, bad: !problem().can_write }}>
             <span class="grow" dir="auto">
@@ -107,5 +113,30 @@ export function Banners() {
         </p>
       </Show>
     </div>
+  );
+}
+
+/** Explains the device that is worst off. The note can be dismissed until it says something else. */
+function Unreachable() {
+  const pool = usePool();
+  const [dismissed, setDismissed] = createSignal("");
+  const note = () => {
+    const all = unreachable(pool.status());
+    const worst = all.find((it) => !it.through && !it.by_mailbox) ?? all.at(0);
+    return worst && explain(worst);
+  };
+  return (
+    <Show when={JSON.stringify(note()) !== dismissed() && note()}>
+      {(it) => (
+        <p class="note warn row">
+          <span class="grow">
+            <strong>{it().who}</strong> {it().why} {it().remedy}
+          </span>
+          <button class="quiet" onClick={() => setDismissed(JSON.stringify(it()))}>
+            {t("Got it")}
+          </button>
+        </p>
+      )}
+    </Show>
   );
 }

@@ -1,6 +1,6 @@
 // The section for what this browser keeps for itself: notifications, installation and storage.
 
-import { type JSX, Show, onMount } from "solid-js";
+import { type JSX, Show, createSignal, onMount } from "solid-js";
 import { useApp } from "../context";
 import { t, tx } from "../i18n";
 import { NotificationSettings } from "../notifications/NotificationSettings";
@@ -54,10 +54,19 @@ const Installation = () => (
 
 function Storage() {
   onMount(requestPersistence);
+  // A service worker becomes active only once it has cached the app.
+  const [startsOffline, setStartsOffline] = createSignal(false);
+  if ("serviceWorker" in navigator) void navigator.serviceWorker.ready.then(() => setStartsOffline(true));
   return (
     <Panel
       title={t("Storage")}
-      about={t("Your keys and messages are in this browser, so the app also starts without a network.")}
+      about={
+        startsOffline()
+          ? t("Your keys and messages are in this browser, so the app also starts without a network.")
+          : t(
+              "Your keys and messages are in this browser, but the app needs the server to start. A private window or an untrusted certificate can cause that.",
+            )
+      }
     >
       <Show when={isPersistent()}>
         <p class="good">{t("The browser keeps them until you clear this site's data.")}</p>

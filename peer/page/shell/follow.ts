@@ -9,7 +9,7 @@ import { MEMBERS_PAUSE_MS, MEMBERS_POLL_MS, STATUS_PAUSE_MS, STATUS_POLL_MS } fr
 type Names = (keyof Events)[];
 const OF_BOTH: Names = ["member_in", "member_out", "cluster", "skipped"];
 const OF_MEMBERS: Names = [...OF_BOTH, "new_device", "key_changed", "proposal", "warning"];
-const OF_LINKS: Names = ["joined", "left", "linked", "unlinked", "path"];
+const OF_LINKS: Names = ["joined", "left", "linked", "unlinked", "path", "warning"];
 const OF_STATUS: Names = [
   ...OF_BOTH,
   ...OF_LINKS,

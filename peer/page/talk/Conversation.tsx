@@ -3,6 +3,7 @@
 import { For, Show, createEffect, createSignal, onCleanup } from "solid-js";
 import { useApp, usePool } from "../context";
 import { someOf, t } from "../i18n";
+import { company } from "../people/presence";
 import { closeOnBack } from "../ui/back";
 import { Icon } from "../ui/Icon";
 import { Actions } from "./Actions";
@@ -23,7 +24,6 @@ const PINNED = { name: t("Pinned messages"), icon: ICONS.announce, Content: Anno
 const NOTICES = { name: t("Mentions"), icon: ICONS.mention, Content: Notices };
 const PANELS = [{ name: t("Search"), icon: ICONS.search, Content: Search }, PINNED, NOTICES];
 const UNHEARD_NAMED_MAX = 3;
-const ONLINE_NAMED_MAX = 3;
 
 /** Says honestly when the history may not be all that was said. */
 function Missed() {
@@ -77,12 +77,6 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
     ({ author }) => (setNoticed(panel() !== NOTICES), tell(t("{author} has mentioned you in Talk.", { author }))),
   );
   pool.on("announcement", ({ author }) => tell(t("{author} has pinned a message in Talk.", { author })));
-  function company() {
-    const { present, me } = pool.status();
-    const names = [...new Set(present.filter((it) => it.device_id !== me.device_id).map((it) => it.author))].sort();
-    if (!names.length) return t("Nobody else is online");
-    return t("Online: {names}", { names: someOf(names.slice(0, ONLINE_NAMED_MAX), names.length) });
-  }
   let opener: HTMLElement | undefined;
   const close = () => (setPanel(), opener?.focus());
   createEffect(() => panel() && talk.visible() && closeOnBack(close));
@@ -97,7 +91,10 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
         <div class="talk-bar">
           <h2 class="spoken">{t("Conversation")}</h2>
           <div class="grow">
-            <Show when={talk.pinned.value()?.list[0]} fallback={<p class="muted small talk-line">{company()}</p>}>
+            <Show
+              when={talk.pinned.value()?.list[0]}
+              fallback={<p class="muted small talk-line">{company(pool.status())}</p>}
+            >
               {(newest) => (
                 <button class="talk-pinned" onClick={toggle(PINNED)}>
                   <Icon path={ICONS.announce} />

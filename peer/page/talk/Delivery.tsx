@@ -2,8 +2,9 @@
 
 import { For, type JSX, Match, Show, Switch, createMemo, createResource } from "solid-js";
 import type { DeliveryState, DeliveryView } from "../api";
-import { useApp } from "../context";
+import { useApp, usePool } from "../context";
 import { someOf, t, tn, tx } from "../i18n";
+import { unreachable } from "../people/reachability";
 import { onlyHere } from "../shell/leaving";
 import { Dialog } from "../ui/Dialog";
 import { Icon, directional } from "../ui/Icon";
@@ -99,7 +100,7 @@ export function DeliveryDialog(props: { message: Subject; onClose: () => void })
 
 /** A line of constant height above the composer, so that the conversation does not jump. */
 export function ActivityLine(): JSX.Element {
-  const { activity } = useTalk();
+  const [{ activity }, pool] = [useTalk(), usePool()];
   const names = createMemo(() => [...new Set(activity.typists().map((it) => it.author))].sort());
   return (
     <p class="talk-activity muted">
@@ -110,6 +111,11 @@ export function ActivityLine(): JSX.Element {
         </Match>
         <Match when={names().length > 2}>
           {tn(names().length, "{count} person is typing…", "{count} people are typing…")}
+        </Match>
+        <Match when={activity.undelivered() && unreachable(pool.status()).length}>
+          <span class="talk-undelivered">
+            {t("Messages that wait for a connection: {count}", { count: activity.undelivered() })}
+          </span>
         </Match>
         <Match when={activity.undelivered()}>
           <span class="talk-undelivered">{onlyHere(activity.undelivered())}</span>

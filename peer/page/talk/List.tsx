@@ -211,7 +211,7 @@ export function List() {
         role="region"
         aria-label={t("Conversation")}
         aria-describedby="talk-keys"
-        tabindex="-1"
+        tabindex={rows().length ? -1 : 0}
         onKeyDown={pressed}
         onFocusIn={(event) => setKeyed(event.target.matches(":focus-visible"))}
         onFocusOut={() => setKeyed(false)}

@@ -16,6 +16,7 @@ const ICE_SERVERS_ENV_VAR: &str = "ROCKPOOL_ICE_SERVERS";
   rockpool doctor --json   one line of JSON, then an error if a requirement is not met
 
 It takes a few seconds and sends up to 8 MiB to the cluster and back. No pool has to be open.
+If one is, it also names the members that this device cannot reach.
 The exit status is 8 if a requirement is not met, and otherwise 0, also for a weak device.")]
 pub(super) struct DoctorArgs {}
 
@@ -33,7 +34,8 @@ pub(super) async fn run(context: &Context) -> Result<(), ApiError> {
         return Ok(());
     }
     let unmet = report.checks.iter().filter(|check| check.verdict == Verdict::NotMet);
-    let names: Vec<_> = unmet.map(|check| check.name).collect();
+    let mut names: Vec<_> = unmet.map(|check| check.name).collect();
+    names.dedup();
     Err(ApiError::new(ErrorCode::Limit, format!("not met: {}. See the advice above", names.join(", "))))
 }
 
@@ -53,6 +55,8 @@ fn print_report(report: &Report) {
     }
     if report.weak {
         say!("\nOthers should not depend on this device. Open pools with: rockpool open POOL --weak");
+    } else if report.checks.iter().any(|check| check.verdict == Verdict::Weak) {
+        say!("\nThis device may not reach every member. See the advice above.");
     } else if report.fit {
         say!("\nThis device is fit.");
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rockpool_device::operations::parse_id;
 use rockpool_device::operations::pools::{self, RoleName, role_name};
-use rockpool_device::operations::settings::Settings;
+use rockpool_device::operations::relay::AllSettings;
 use rockpool_proto::meta::v1::{Account, Invite};
 use rockpool_proto::{AccountId, PoolId};
 use serde_json::json;
@@ -72,7 +72,7 @@ pub(super) async fn list_members(context: &Context, cluster: &Cluster, pool: &st
 pub(super) async fn show_pool(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
     let known = find_pool(cluster, pool).await?;
     let id = PoolId(id_bytes(&known)?);
-    let (people, settings) = (load_member_rows(cluster, id).await?, Settings::of(cluster, id).await?);
+    let (people, settings) = (load_member_rows(cluster, id).await?, AllSettings::of(cluster, id).await?);
     let local_retention = RetentionPeriod(context.home.retention(id)?.map(|keep| keep.as_secs()));
     let mut value = json!(settings);
     value["pool_id"] = json!(known.pool_id);

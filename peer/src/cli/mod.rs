@@ -61,6 +61,7 @@ mod line_mode;
 mod line_terminal;
 mod line_wrap;
 mod live;
+mod loopback_invites;
 mod mailbox;
 mod manual;
 mod members;

@@ -3,6 +3,7 @@
 use super::account::guests::cluster_of_invite;
 use super::durations::{RetentionPeriod, parse_duration};
 use super::known_pools::{find_pool, id_bytes};
+use super::loopback_invites::{LOOPBACK_REMEDY, loopback_limit};
 use super::stranded::{self, Departure};
 use super::{Context, confirm, local_client, mailbox, members, pasted, print, settings, stored_pools};
 use crate::api::{ApiError, ErrorCode};
@@ -247,14 +248,19 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
             let pool = find_pool(&cluster, &pool).await?;
             let created = invites::create(&cluster, PoolId(id_bytes(&pool)?), uses, ttl).await?;
             let link = created.invite.link();
+            let limit = loopback_limit(&link, created.web_link.as_deref());
             let value = json!({
                 "invite": link,
                 "web_link": created.web_link,
                 "invite_id": hex::encode(created.invite.id().0),
+                "names_loopback": limit.is_some(),
                 "uses": uses,
                 "expires_at_us": created.expires_at_us,
             });
             context.print(&value, |_| say!("{}", print::sanitize_line(created.web_link.as_ref().unwrap_or(&link))));
+            if let Some(limit) = limit.filter(|_| !context.json) {
+                note!("This invite names a loopback address, so {limit} on this machine only. {LOOPBACK_REMEDY}");
+            }
         }
         PoolCommand::Leave { pool, yes } => {
             let pool = find_pool(&cluster, &pool).await?;

@@ -5,7 +5,7 @@ use super::line_wrap::{CONTINUATION_INDENT, wrap_to_terminal};
 use super::output_redirect::{self, RedirectedOutput};
 use crate::api::{
     Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, KeptView, LiveView, MessageView, NoticeView,
-    OfferView, PathView, QuotaView, RenamedWhy, StatusView, WarningView,
+    OfferView, PathView, ProblemKind, QuotaView, RenamedWhy, StatusView, WarningView,
 };
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -293,13 +293,16 @@ pub(super) fn print_pool_status(status: &StatusView) {
         "cluster   {}",
         if status.cluster_connected { "connected" } else { "unreachable: chat continues, joining and inviting wait" }
     );
-    if let Some(problem) = &status.problem {
+    if let Some(problem) = status.problem.as_ref().filter(|problem| problem.kind != ProblemKind::Unreachable) {
         let label = if problem.can_write { "waiting  " } else { "read-only" };
         say!("{}", wrap_to_terminal(format!("{label} {}", sanitize_line(&problem.reason.text))));
     }
     for present in &status.present {
+        let unreachable = status.unreachable().iter().find(|it| it.device.device_id == present.device_id);
         let link = if present.this_device {
             "this device"
+        } else if unreachable.is_some() {
+            "no link"
         } else if status.linked.contains(&present.device_id) {
             "linked"
         } else if status.connecting.contains(&present.device_id) {
@@ -308,6 +311,12 @@ pub(super) fn print_pool_status(status: &StatusView) {
             "through other devices"
         };
         say!("{}", wrap_to_terminal(format!("present   {} ({link})", format_device(present))));
+        if let Some(it) = unreachable {
+            say!(
+                "{}",
+                wrap_to_terminal(format!("          {}. {}", sanitize_line(&it.describe()), it.obstacle.explain().1))
+            );
+        }
         let mut said = None;
         for path in status.paths.iter().filter(|path| path.to.device_id == present.device_id) {
             // File transfers use their own connection, which nearly always has the same route, so skip duplicates.
@@ -396,7 +405,7 @@ pub(super) fn format_event(event: &Event) -> Option<String> {
         ),
         Event::Proposal(proposal) => format!("* {}", sanitize_line(&proposal.to_string())),
         Event::Joined(view) => format!("* {} is here", format_device(view)),
-        Event::Path { path, changed: false } if path.why.is_none() => return None,
+        Event::Path { path, changed: false } if path.why.is_none() && path.way != "relayed" => return None,
         Event::Path { path, .. } => format!("* the path to {} is {}", format_device(&path.to), format_route(path)),
         Event::Left(view) => format!("* {} left", format_device(view)),
         Event::Linked(_) | Event::Unlinked(_) | Event::Hashing { .. } | Event::Progress(_) => return None,

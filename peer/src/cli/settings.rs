@@ -3,6 +3,7 @@
 use std::io::IsTerminal;
 
 use clap::{Args, ValueEnum};
+use rockpool_device::operations::relay::{self, AllSettings};
 use rockpool_device::operations::settings::{AllowedRoles, HistoryAccess, Settings, SettingsChange};
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::History;
@@ -41,6 +42,9 @@ pub(super) struct SettingsArgs {
     /// Whether the cluster holds messages, encrypted, for devices that are offline; "off" deletes what it holds
     #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     mailbox: Option<bool>,
+    /// Whether links may use relay servers; with "off", devices that have no direct path get no link
+    #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    relay: Option<bool>,
     /// Do not ask for confirmation when a shorter --keep or --mailbox off deletes messages
     #[arg(long, short)]
     yes: bool,
@@ -59,17 +63,21 @@ fn cli_value_name(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-pub(super) fn print_settings(settings: &Settings) {
+pub(super) fn print_settings(AllSettings { basic: settings, relay }: &AllSettings) {
     say!("invite    {}", cli_value_name(settings.inviters));
     say!("announce  {}", cli_value_name(settings.announcers));
     say!("guests    {}", if settings.guests { "yes" } else { "no" });
     say!("history   {}. {}", cli_value_name(settings.history), describe_history_access(settings.history.into()));
     say!("kept      {}", RetentionPeriod(settings.keep_seconds));
     say!("mailbox   {}", super::mailbox::describe(settings.mailbox));
+    match relay {
+        true => say!("relay     on. Devices without a direct path may link through a relay server, encrypted."),
+        false => say!("relay     off. No link goes through a server."),
+    }
 }
 
 pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs) -> Result<(), ApiError> {
-    let SettingsArgs { pool, inviters, announcers, guests, history, keep, mailbox, yes } = args;
+    let SettingsArgs { pool, inviters, announcers, guests, history, keep, mailbox, relay, yes } = args;
     let known = find_pool(cluster, &pool).await?;
     let id = PoolId(id_bytes(&known)?);
     if let Some(keep @ RetentionPeriod(Some(seconds))) = keep
@@ -95,7 +103,10 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs
     if let Some(on) = mailbox {
         rockpool_device::operations::mailbox::switch(cluster, id, on).await?;
     }
-    let settings = Settings::of(cluster, id).await?;
+    if let Some(allowed) = relay {
+        relay::switch(cluster, id, allowed).await?;
+    }
+    let settings = AllSettings::of(cluster, id).await?;
     context.print(&json!(settings), |_| print_settings(&settings));
     Ok(())
 }

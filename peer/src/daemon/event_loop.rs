@@ -10,7 +10,7 @@ use super::links::Links;
 use super::pool_daemon::{Output, PoolDaemon, TICK_INTERVAL};
 use super::socket::{LocalSocket, Queues, SocketServer};
 use super::start::{self, Surroundings};
-use super::{DaemonParts, LOOP_EVENTS_QUEUED_MAX, LoopEvent};
+use super::{DaemonParts, LOOP_EVENTS_QUEUED_MAX, LoopEvent, ice_servers};
 use crate::api::{ApiError, ErrorCode, Request};
 use crate::files::Workers;
 use crate::link::IceServer;
@@ -23,6 +23,8 @@ pub(super) struct EventLoop {
     daemon: PoolDaemon,
     events: mpsc::Receiver<LoopEvent>,
     links: Links,
+    /// The user's STUN and TURN servers, which replace the cluster's.
+    own_servers: Vec<IceServer>,
     lan: Lan,
     socket: SocketServer,
     writer: Writer,
@@ -31,7 +33,8 @@ pub(super) struct EventLoop {
 impl EventLoop {
     pub(super) async fn start(parts: DaemonParts, lan: Lan, calls: mpsc::Sender<Call>) -> Result<EventLoop, ApiError> {
         let internal = |error: std::io::Error| ApiError::new(ErrorCode::Internal, format!("starting threads: {error}"));
-        let DaemonParts { home, pool, pool_name, links, connect } = parts;
+        let DaemonParts { home, pool, pool_name, mut links, connect } = parts;
+        let own_servers = std::mem::take(&mut links.ice_servers);
         let (loop_events, mut events) = mpsc::channel(LOOP_EVENTS_QUEUED_MAX);
         let (path, sender) = (home.socket_path(), loop_events.clone());
         let loaded = tokio::task::spawn_blocking(move || start::load(home, pool, pool_name, sender))
@@ -49,11 +52,11 @@ impl EventLoop {
         lan.apply_setting(&mut daemon.open);
         let links = Links::new(links, loop_events.clone());
         let socket = SocketServer::start(socket, Queues { calls, loop_events });
-        Ok(EventLoop { daemon, events, links, lan, socket, writer })
+        Ok(EventLoop { daemon, events, links, own_servers, lan, socket, writer })
     }
 
     pub(super) async fn run(self, mut calls: mpsc::Receiver<Call>) -> Result<(), ApiError> {
-        let EventLoop { mut daemon, mut events, mut links, mut lan, socket, writer } = self;
+        let EventLoop { mut daemon, mut events, mut links, own_servers, mut lan, socket, writer } = self;
         let watching = tokio::spawn(watch_network(daemon.loop_events.clone()));
         let mut ticks = tokio::time::interval(TICK_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -63,7 +66,9 @@ impl EventLoop {
                 match output {
                     Output::Link(command) => links.dispatch_command(command),
                     Output::Send(connection, channel, frames) => links.send(connection, channel, frames),
-                    Output::IceServers(servers) => links.set_ice_servers(IceServer::from_wire(servers)),
+                    Output::IceServers(servers) => {
+                        links.set_ice_servers(ice_servers::choose(&own_servers, servers, daemon.open.allows_relay()))
+                    }
                     Output::Persist(sequence, records) => writer.persist(sequence, records),
                 }
             }

@@ -32,6 +32,7 @@ mod calls;
 mod disk;
 mod event_loop;
 mod file_jobs;
+mod ice_servers;
 mod lan;
 mod links;
 mod local_files;

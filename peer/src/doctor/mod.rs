@@ -5,8 +5,8 @@
 //!   connection   bandwidth and clock offset        verdict   the requirements and their messages
 //! ```
 //!
-//! `verdict` evaluates without I/O; the other modules only measure. Only the cluster and the ICE servers are contacted,
-//! and nothing is stored.
+//! `verdict` evaluates without I/O; the other modules only measure. Only the cluster, the ICE servers and the open
+//! pool are contacted, and nothing is stored.
 
 mod connection;
 mod machine;
@@ -14,13 +14,15 @@ mod nat;
 mod verdict;
 
 use futures::future::join_all;
+use rockpool_link::LanScope;
 
 pub use rockpool_device::server::diagnostics::{Check, Nat, Report, Verdict};
 
-use crate::api::ApiError;
+use crate::api::{ApiError, Reply, Request, StatusView};
 use crate::client::cluster_of;
 use crate::home::HomeFolder;
 use crate::link::{IceServer, IceTransport, try_relay};
+use crate::local_client::LocalClient;
 use connection::Direction;
 use verdict::Measurements;
 
@@ -34,7 +36,13 @@ pub async fn examine(home: &HomeFolder, mut servers: Vec<IceServer>) -> Report {
     let relays = endpoints().filter(|(_, at)| at.relays);
     let relays = join_all(relays.map(|(server, at)| async move { (at.carrier, try_relay(server, &at).await) }));
     ([found.ipv4, found.ipv6], found.relays) = tokio::join!(nat::classify_nat(&stun), relays);
+    found.unreachable = open_pool_status(home).await.map(|status| status.unreachable().to_vec()).unwrap_or_default();
     verdict::evaluate(&found)
+}
+
+async fn open_pool_status(home: &HomeFolder) -> Option<StatusView> {
+    let reply = LocalClient::try_connect(home).await.ok()??.request_and_wait(Request::Status, drop).await;
+    if let Ok(Reply::Status(status)) = reply { Some(status) } else { None }
 }
 
 /// Runs the cluster measurements sequentially, so that they do not interfere with each other.
@@ -49,6 +57,8 @@ async fn measure_cluster(
     if servers.is_empty() {
         *servers = IceServer::from_wire(cluster.ice_servers().await?);
     }
+    found.has_pipes = cluster.has_relay().await.unwrap_or(false);
+    found.is_cluster_remote = LanScope::for_cluster(&home.must_server()?.addresses) != LanScope::Loopback;
     found.upload_mbit_per_s = Some(connection::mbit_per_s(&cluster, Direction::Up).await?);
     found.download_mbit_per_s = Some(connection::mbit_per_s(&cluster, Direction::Down).await?);
     Ok(())

@@ -5,11 +5,13 @@ use std::time::Duration;
 use rockpool_device::server::diagnostics::{Check, Nat, Report, Verdict};
 
 use super::machine::{Machine, PORTS_NEEDED};
+use crate::api::UnreachableDevice;
 use crate::link::IceTransport;
 
 /// The maximum offset of the local clock from the cluster's, in seconds. Sessions are renewed only a minute before they
 /// expire.
 const CLOCK_OFF_S_MAX: f64 = 60.0;
+const ASK_FOR_RELAY: &str = "ask the operator to run rockpool-node setup, or to start the node with --relay on";
 
 /// All measurements that the checks evaluate.
 #[derive(Default)]
@@ -23,6 +25,12 @@ pub(super) struct Measurements {
     pub(super) ipv4: Option<Nat>,
     pub(super) ipv6: Option<Nat>,
     pub(super) relays: Vec<(IceTransport, Result<(), String>)>,
+    /// Whether the cluster has named its servers, and is on another machine, so that members may be in other networks.
+    pub(super) is_cluster_remote: bool,
+    /// Whether the cluster relays over its own connection, which needs no TURN allocation.
+    pub(super) has_pipes: bool,
+    /// The devices that the open pool cannot link to.
+    pub(super) unreachable: Vec<UnreachableDevice>,
 }
 
 fn new_check(name: &'static str, verdict: Verdict, found: String, means: &'static str, advice: &'static str) -> Check {
@@ -126,9 +134,9 @@ pub(super) fn evaluate(found: &Measurements) -> Report {
         .filter(works)
         .map(IceTransport::name)
         .collect();
-    let checks = vec![
+    let mut checks = vec![
         check_cluster(found),
-        check_nat(found, !relays.is_empty()),
+        check_nat(found, !relays.is_empty() || found.has_pipes),
         check_relay(found, &relays),
         UPLOAD_REQUIREMENT.check(found.upload_mbit_per_s),
         DOWNLOAD_REQUIREMENT.check(found.download_mbit_per_s),
@@ -142,6 +150,7 @@ pub(super) fn evaluate(found: &Measurements) -> Report {
         },
         UDP_PORTS_REQUIREMENT.check(Some(machine.ports as f64)),
     ];
+    checks.extend(found.unreachable.iter().map(check_member));
     let fit = checks.iter().all(|check| check.verdict != Verdict::NotMet);
     let serves_others = [
         "nat",
@@ -165,6 +174,11 @@ fn check_cluster(found: &Measurements) -> Check {
     new_check("cluster", verdict, text, "devices find each other there", advice)
 }
 
+fn check_member(device: &UnreachableDevice) -> Check {
+    let means = "it is present in the open pool, and has no link to this device";
+    new_check("member", Verdict::NotMet, device.describe(), means, device.obstacle.explain().1)
+}
+
 fn check_clock(ahead_s: Option<f64>) -> Check {
     let means = "your messages carry this device's time, and things expire by it";
     let Some(ahead) = ahead_s else { return unmeasured_check("clock", means) };
@@ -176,7 +190,10 @@ fn check_clock(ahead_s: Option<f64>) -> Check {
 fn check_nat(found: &Measurements, has_relay: bool) -> Check {
     // Judge the NAT by its IPv4 result if there is one, since many peers have only IPv4.
     let Some(nat) = found.ipv4.or(found.ipv6) else {
-        let advice = found.cluster_error.is_none().then_some("ask the operator for a STUN server (--stun)");
+        let advice = found
+            .cluster_error
+            .is_none()
+            .then_some("ask the operator for a STUN server (rockpool-node setup, or --stun)");
         return Check {
             advice,
             ..unmeasured_check("nat", "without a STUN server, devices behind two NATs don't meet")
@@ -218,16 +235,21 @@ fn describe_nat(nat: Nat) -> (&'static str, &'static str) {
 fn check_relay(found: &Measurements, working: &[&str]) -> Check {
     let failed = found.relays.iter().filter(|(carrier, _)| !working.contains(&carrier.name()));
     let failed = failed.filter_map(|(carrier, tried)| Some(format!("{}: {}", carrier.name(), tried.as_ref().err()?)));
-    let works = (!working.is_empty()).then(|| format!("works over {}", working.join(", ")));
+    let ways = Vec::from_iter(working.iter().copied().chain(found.has_pipes.then_some("the cluster's connection")));
+    let works = (!ways.is_empty()).then(|| format!("works over {}", ways.join(", ")));
     let mut parts: Vec<_> = works.into_iter().chain(failed).collect();
     parts.dedup();
-    let (verdict, text) = match (&found.relays[..], working) {
-        ([], _) => (Verdict::Unknown, "none is named".to_owned()),
-        (_, []) => (Verdict::NotMet, parts.join("; ")),
-        _ => (Verdict::Met, parts.join("; ")),
+    let (verdict, text) = match found.ipv4.or(found.ipv6) {
+        _ if !ways.is_empty() => (Verdict::Met, parts.join("; ")),
+        _ if !found.relays.is_empty() => (Verdict::NotMet, parts.join("; ")),
+        _ if !found.is_cluster_remote => (Verdict::Unknown, "none is named".to_owned()),
+        Some(_) => (Verdict::Weak, "the cluster offers none, so devices in some networks can't be reached".to_owned()),
+        None => (
+            Verdict::NotMet,
+            "the cluster offers no STUN or relay, so devices in other homes can't be reached".to_owned(),
+        ),
     };
-    let advice = "ask the operator for a TURN server that this network reaches; TLS on port 443 passes most";
-    new_check("relay", verdict, text, "carries encrypted packets where there is no other way", advice)
+    new_check("relay", verdict, text, "carries encrypted packets where there is no other way", ASK_FOR_RELAY)
 }
 
 #[cfg(test)]
@@ -261,5 +283,25 @@ mod tests {
         assert_eq!(evaluate_with_change(|found| found.ipv4 = Some(Nat::Symmetric)), (true, true, vec!["nat"]));
         let shut_in = |found: &mut Measurements| (found.ipv4, found.relays) = (Some(Nat::UdpBlocked), Vec::new());
         assert_eq!(evaluate_with_change(shut_in), (false, true, vec!["nat", "relay"]));
+    }
+
+    #[test]
+    fn remote_cluster_must_offer_stun_or_a_relay() {
+        let without_servers = |is_cluster_remote| {
+            evaluate_with_change(|found| {
+                (found.ipv4, found.relays, found.is_cluster_remote) = (None, vec![], is_cluster_remote)
+            })
+        };
+        assert_eq!(without_servers(true), (false, false, vec!["nat", "relay"]));
+        assert!(without_servers(false).0);
+    }
+
+    #[test]
+    fn pipes_stand_in_for_a_failed_allocation() {
+        let behind_proxy = |found: &mut Measurements| {
+            found.relays.truncate(1);
+            (found.ipv4, found.has_pipes) = (Some(Nat::UdpBlocked), true);
+        };
+        assert_eq!(evaluate_with_change(behind_proxy), (true, true, vec!["nat"]));
     }
 }

@@ -2,6 +2,8 @@
 
 import type { Check, TabMeasurements } from "../../page/api";
 import { bytes, t } from "../../page/i18n";
+import { ASK_FOR_RELAY } from "../../page/people/reachability";
+import { namesLoopback } from "../../page/text/loopback";
 
 const GATHERING_MS = 5_000;
 const CLOCK_OFF_MS_MAX = 60_000;
@@ -30,6 +32,30 @@ async function gather(iceServers: RTCIceServer[]) {
   return kinds;
 }
 
+/** Checks STUN and the relay. With neither, no device in another network can be reached. */
+async function checkWays({ servers, has_pipes }: TabMeasurements) {
+  const kinds = await gather(servers);
+  const [hasStun, hasRelay] = [kinds.has("srflx"), kinds.has("relay") || has_pipes];
+  // A server on this machine has no devices in other networks.
+  const isLocal = namesLoopback(location.href);
+  const lacking = hasStun || hasRelay || isLocal ? "weak" : "not_met";
+  const way = (name: string, scheme: string, works: boolean, means: string) =>
+    works || servers.some(({ urls }) => urls.some((url) => url.startsWith(scheme)))
+      ? check(
+          name,
+          works,
+          lacking,
+          works ? t("answers") : t("does not answer"),
+          means,
+          t("try another network, or tell the operator"),
+        )
+      : check(name, false, isLocal ? "unknown" : lacking, t("the server offers none"), means, ASK_FOR_RELAY);
+  return [
+    way("stun", "stun", hasStun, t("links to devices in other networks")),
+    way("relay", "turn", hasRelay, t("links where routers allow no direct one")),
+  ];
+}
+
 export async function examine(asked: Promise<TabMeasurements>) {
   const found = await asked.catch(() => undefined);
   const { quota = 0, usage = 0 } = await navigator.storage.estimate();
@@ -52,19 +78,7 @@ export async function examine(asked: Promise<TabMeasurements>) {
     ),
   ];
   if (found) {
-    const kinds = await gather(found.servers);
     const off = Math.abs(found.ahead_ms);
-    const way = (name: string, scheme: string, kind: string, means: string) =>
-      found.servers.some(({ urls }) => String(urls).includes(scheme))
-        ? check(
-            name,
-            kinds.has(kind),
-            "weak",
-            kinds.has(kind) ? t("answers") : t("does not answer"),
-            means,
-            t("try another network, or tell the operator"),
-          )
-        : check(name, false, "unknown", t("the server offers none"), means, t("ask the operator for one"));
     checks.push(
       check(
         "clock",
@@ -74,8 +88,7 @@ export async function examine(asked: Promise<TabMeasurements>) {
         t("the times of your messages"),
         t("let this device set its clock by itself"),
       ),
-      way("stun", "stun", "srflx", t("links to devices in other networks")),
-      way("relay", "turn", "relay", t("links where routers allow no direct one")),
+      ...(await checkWays(found)),
     );
   }
   return { fit: checks.every(({ verdict }) => verdict !== "not_met"), checks };

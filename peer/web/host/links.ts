@@ -111,6 +111,13 @@ export class Link {
     this.#connected = true;
     const named = this.#connection!.remoteDescription?.sdp.match(/^a=fingerprint:sha-256 (\S+)/im)?.[1];
     this.#say("connected", { fingerprint: named?.split(":").map((byte) => parseInt(byte, 16)) });
+    // ICE can move to or from a relay without ever being disconnected.
+    const ice = this.#connection!.sctp?.transport.iceTransport;
+    if (ice) ice.onselectedcandidatepairchange = () => this.#sayPath();
+    this.#sayPath();
+  }
+
+  #sayPath() {
     pathOf(this.#connection!).then(
       (path) => path && this.#say("path", path),
       () => {},

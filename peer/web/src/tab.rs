@@ -9,7 +9,7 @@ use rockpool_device::api::{ApiError, ErrorCode, Request};
 use rockpool_device::client::{Cluster, ServerAddress};
 use rockpool_device::home::{Home, Server};
 use rockpool_device::pool::{Call, Caller};
-use rockpool_device::server::diagnostics::{BrowserIceServer, TabMeasurements};
+use rockpool_device::server::diagnostics::{BrowserIceServer, TabFindings, TabMeasurements};
 use rockpool_device::server::{self, DeviceInfo, Host};
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::DeviceType;
@@ -170,10 +170,12 @@ impl Host for TabHost {
     /// Returns the cluster's ICE servers, round-trip time and clock offset, for `host/doctor.ts` to test and evaluate.
     async fn doctor(&self) -> Result<Value, ApiError> {
         let servers = self.cluster.ice_servers().await?.iter().map(BrowserIceServer::from).collect();
+        let has_pipes = self.cluster.has_relay().await.unwrap_or(false);
         let asked_ms = Date::now();
         let there_ms = self.cluster.describe().await?.now_us as f64 / 1e3;
         let round_trip_ms = Date::now() - asked_ms;
         let ahead_ms = asked_ms + round_trip_ms / 2.0 - there_ms;
-        Ok(serde_json::to_value(TabMeasurements { servers, round_trip_ms, ahead_ms }).expect("the keys are strings"))
+        let basic = TabMeasurements { servers, round_trip_ms, ahead_ms };
+        Ok(serde_json::to_value(TabFindings { basic, has_pipes }).expect("the keys are strings"))
     }
 }

@@ -70,6 +70,7 @@ pub(crate) enum Life {
     DeleteAccount,
     Suspend,
     Mailbox,
+    Relay,
     Retention,
 }
 
@@ -115,6 +116,7 @@ const ACTS: &[(Act, usize)] = &[
     (Act::Life(Life::DeleteAccount), 1),
     (Act::Life(Life::Suspend), 1),
     (Act::Life(Life::Mailbox), 2),
+    (Act::Life(Life::Relay), 1),
     (Act::Life(Life::Retention), 1),
 ];
 

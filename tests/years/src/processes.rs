@@ -110,6 +110,9 @@ impl World for Processes {
             Change::Revoke { by, device } => self.run(by, &["device", "revoke", &self.device(device).name]),
             Change::Leave(device) => self.run(device, &["pool", "leave", POOL]),
             Change::Remove { by, person } => self.run(by, &["pool", "remove", POOL, NAMES[person], "--yes"]),
+            Change::Relay { by, on } => {
+                self.run(by, &["pool", "settings", POOL, "--relay", if on { "on" } else { "off" }])
+            }
             Change::Mailbox { by, on } => {
                 self.run(by, &["pool", "settings", POOL, "--mailbox", if on { "on" } else { "off" }])
             }

@@ -45,6 +45,10 @@ pub(crate) enum Change {
         by: Device,
         on: bool,
     },
+    Relay {
+        by: Device,
+        on: bool,
+    },
     Retention {
         by: Device,
         on: bool,

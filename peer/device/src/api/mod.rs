@@ -47,6 +47,8 @@ pub use members::{KeyTrust, MemberDeviceView, MemberView};
 pub use mirror::MirrorView;
 pub use moderation::{ModerationRequest, ModerationView};
 pub use previews::{CaptionedOffer, OfferMetadata, Preview, Thumbnail};
+#[doc(hidden)]
+pub use problem::{Obstacle, UnreachableDevice};
 pub use problem::{PoolProblem, ProblemKind};
 pub use remedy::Remedy;
 pub use stored::{NoticeView, QuotaView, StoredMessageRequest, StoredMessageView};
@@ -567,7 +569,7 @@ pub enum Event {
     /// ICE selected a route for a connection to a device.
     Path {
         path: PathView,
-        /// Whether the connection used a different route before.
+        /// Whether the connection used a different route before, or the device was unreachable.
         changed: bool,
     },
     /// A broadcast started, or this device joined one in progress.
@@ -742,7 +744,7 @@ pub struct StatusView {
     /// Whether this account's role allows broadcasting.
     #[serde(default)]
     pub may_broadcast: bool,
-    /// Why the pool waits or cannot be written, if it does.
+    /// Why the pool waits, cannot be written or lacks links, if it does.
     #[serde(default)]
     pub problem: Option<Box<PoolProblem>>,
     pub offers: u64,

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::WarningView;
+use super::{DeviceView, StatusView, WarningView};
 
-/// Why a pool waits or cannot be written.
+/// Why a pool waits, cannot be written, or lacks links.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[non_exhaustive]
@@ -14,6 +14,10 @@ pub struct PoolProblem {
     pub can_write: bool,
     /// What happened, and what to do.
     pub reason: WarningView,
+    /// The present devices to which no link can be made, whatever the `kind`.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub unreachable: Vec<UnreachableDevice>,
 }
 
 /// The kinds of [`PoolProblem`].
@@ -32,7 +36,85 @@ pub enum ProblemKind {
     Withheld,
     /// This device has no key of the pool yet, and cannot reach the cluster.
     NoKey,
+    /// No link can be made to some present devices.
+    #[doc(hidden)]
+    Unreachable,
     /// A problem of a later release.
     #[serde(other)]
     Unknown,
+}
+
+/// A present device to which no link can be made.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct UnreachableDevice {
+    #[serde(flatten)]
+    pub device: DeviceView,
+    pub obstacle: Obstacle,
+    /// The device that passes messages on, if one is linked to both.
+    pub through: Option<DeviceView>,
+    /// Whether messages go through the pool's mailbox instead.
+    pub by_mailbox: bool,
+}
+
+/// Why no link can be made to a device.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    NoCluster,
+    /// The device has sent neither an offer nor an answer.
+    NoAnswer,
+    /// There is neither a STUN server nor a relay.
+    NoServers,
+    NoRelay,
+    RelayRefused,
+    /// Every path has failed, including those through a relay.
+    #[serde(other)]
+    NoPath,
+}
+
+impl Obstacle {
+    /// Returns the cause and the remedy, for a terminal.
+    pub fn explain(self) -> (&'static str, &'static str) {
+        let ask_operator = "Ask the operator to run rockpool-node setup, or to start the node with --relay on";
+        match self {
+            Obstacle::NoCluster => ("the cluster, which sets links up, is unreachable", "Wait until it is back"),
+            Obstacle::NoAnswer => {
+                ("it does not answer", "It may be asleep or have lost its network: ask them to open the pool again")
+            }
+            Obstacle::NoServers => ("no direct path works, and the cluster offers no STUN or relay", ask_operator),
+            Obstacle::NoRelay => ("no direct path works, and the cluster offers no relay", ask_operator),
+            Obstacle::RelayRefused => (
+                "no direct path works, and this pool refuses relay servers",
+                "Try another network, or ask an owner to run: rockpool pool settings POOL --relay on",
+            ),
+            Obstacle::NoPath => (
+                "neither a direct path nor the relay works",
+                "Try another network, or run rockpool doctor on both devices",
+            ),
+        }
+    }
+}
+
+impl UnreachableDevice {
+    /// Says who cannot be reached, why, and what becomes of messages.
+    pub fn describe(&self) -> String {
+        let name = |it: &DeviceView| format!("{} ({})", it.author, it.device);
+        let outlook = match &self.through {
+            Some(member) => format!("Messages go through {}", name(member)),
+            None if self.by_mailbox => "Messages go through the mailbox, but files do not".to_owned(),
+            None => "Messages and files may not arrive".to_owned(),
+        };
+        format!("can't reach {}: {}. {outlook}", name(&self.device), self.obstacle.explain().0)
+    }
+}
+
+impl StatusView {
+    #[doc(hidden)]
+    pub fn unreachable(&self) -> &[UnreachableDevice] {
+        self.problem.as_ref().map_or(&[], |problem| &problem.unreachable)
+    }
 }

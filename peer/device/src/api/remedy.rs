@@ -61,6 +61,9 @@ pub enum Remedy {
     CheckReports,
     /// Read the documentation of the request's arguments.
     CheckUsage,
+    /// Look at the unreachable devices in the pool's status.
+    #[doc(hidden)]
+    CheckConnection,
     /// A remedy of a later release.
     #[serde(other)]
     Unknown,

@@ -4,7 +4,7 @@
 //!   account   sign-up, guest upgrade, devices           settings   pool settings
 //!   pools     pool list, members, roles, invites        reports    filing and verifying reports
 //!   saved     the account's saved messages                resume     a pool after a restore of the cluster
-//!   mailbox   a pool's mailbox, and unread counts
+//!   mailbox   a pool's mailbox, and unread counts       relay      a pool's refusal of relay servers
 //!   pool_changes, pool_log   renaming and deleting a pool; who joined and left
 //!   pictures, jpeg           pictures of accounts and pools
 //!   export, device_names     an account's data as JSON; numbering equal device names
@@ -23,6 +23,8 @@ pub mod pictures;
 pub mod pool_changes;
 pub mod pool_log;
 pub mod pools;
+#[doc(hidden)]
+pub mod relay;
 pub mod reports;
 pub mod resume;
 pub mod saved;

@@ -116,6 +116,7 @@ fn compare_branches(pool: PoolId, me: AccountId, ours: &[Commit], chosen: Vec<Co
         let author = name(commit.account());
         let action = match commit.act() {
             act if act.mailbox_setting().is_some() => Some(format!("a change of the mailbox setting by {author}")),
+            act if act.relay_setting().is_some() => Some(format!("a change of the relay setting by {author}")),
             Action::Invite { .. } => Some(format!("an invite by {author}")),
             Action::EndInvite(_) => Some(format!("the end of an invite, by {author}")),
             Action::SetRules(_) => Some(format!("a change of the settings by {author}")),

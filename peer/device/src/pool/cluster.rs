@@ -54,7 +54,7 @@ impl OpenPool {
             // On an abandoned branch, new links would spread the proof of the fork.
             ClusterEvent::Up(_) if self.close_if_branch_changed() => {}
             ClusterEvent::Up(welcome) => {
-                self.work.push_back(Work::IceServers(welcome.ice_servers));
+                self.set_ice_servers(welcome.ice_servers);
                 let members = self.store_and_parse_members(&welcome.members);
                 match welcome.roster.as_ref().map(Roster::from_wire) {
                     Some(Ok(roster)) => {
@@ -87,7 +87,7 @@ impl OpenPool {
                 }
             }
             ClusterEvent::Message(from_cluster::Kind::IceServers(told)) => {
-                self.work.push_back(Work::IceServers(told.servers));
+                self.set_ice_servers(told.servers);
             }
             ClusterEvent::Message(from_cluster::Kind::Signal(signal)) => {
                 match DeviceId::try_from(signal.from_device_id.as_ref()) {

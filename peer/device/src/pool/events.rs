@@ -171,8 +171,12 @@ impl OpenPool {
 
     /// Handles the selection of a connection's first route, or a change of route.
     pub fn path_found(&mut self, id: ConnectionId, path: LinkPath) {
-        if let Some(event) = self.paths.record_path(&self.machine.peer, id, path) {
-            self.clients.publish(event);
+        if self.relay_policy.forbids(id, &path) {
+            self.machine.handle_input(rockpool_peer_core::Input::Closed(id));
+            self.handle_outputs();
+        } else if let Some(Event::Path { path, changed }) = self.paths.record_path(&self.machine.peer, id, path) {
+            let was_unreachable = self.reachability.handle_path(id.device);
+            self.clients.publish(Event::Path { path, changed: changed || was_unreachable });
         }
     }
 
@@ -242,6 +246,8 @@ impl OpenPool {
         let me = self.machine.peer.device_id();
         let present = self.machine.peer.present().iter().chain([&me]);
         let renamed = self.machine.peer.ledger().and_then(|ledger| ledger.renames().last());
+        let unreachable = self.machine.peer.unreachable();
+        let connecting = self.machine.peer.connecting().filter(|device| unreachable.iter().all(|(it, _)| it != device));
         StatusView {
             pool_id: self.pool.to_string(),
             pool: renamed.map_or(&self.pool_name, |rename| &rename.name).clone(),
@@ -250,7 +256,7 @@ impl OpenPool {
             present: present.map(|device| view::device_view(&self.machine.peer, *device)).collect(),
             paths: self.paths.path_views(&self.machine.peer),
             linked: self.machine.peer.linked().map(|device| device.to_string()).collect(),
-            connecting: self.machine.peer.connecting().map(|device| device.to_string()).collect(),
+            connecting: connecting.map(|device| device.to_string()).collect(),
             messages: self.machine.peer.log().count(Kind::Text) as u64,
             gaps: self.machine.peer.missing_entries() > 0,
             unheard: self.device_views(self.machine.peer.maybe_missed_from()),

@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `open`, `machine`, `environment` | passing inputs to the state machine and handling its outputs |
 //! | `port`, `cluster` | the cluster connection and its events |
+//! | `pipes` | carries links through the cluster where WebRTC finds no path |
 //! | `upgrade` | follows a `pool upgrade` |
 //! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
@@ -63,11 +64,14 @@ mod offer_versions;
 mod open;
 mod own_devices;
 mod paths;
+mod pipes;
 mod port;
 mod previews;
+mod reachability;
 mod recovery;
 mod recovery_watch;
 mod refusal;
+mod relay_policy;
 mod shared_files;
 mod stored;
 mod stored_pool;

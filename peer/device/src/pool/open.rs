@@ -22,9 +22,12 @@ use super::followed::Followed;
 use super::machine::{Machine, Pending};
 use super::mirror::Mirror;
 use super::paths::Paths;
+use super::pipes::PipeDriver;
 use super::port::{ClusterConnection, Uplink};
+use super::reachability::Reachability;
 use super::recovery_watch::RecoveryWatch;
 use super::refusal::refusal_to_error;
+use super::relay_policy::RelayPolicy;
 use super::transfers::DownloadUpdate;
 use super::upgrade::UpgradeWatch;
 use super::{view, votes};
@@ -101,6 +104,9 @@ pub struct OpenPool {
     pub(super) uplink: Uplink,
     pub(super) clients: ApiClients,
     pub(super) paths: Paths,
+    pub(super) pipes: PipeDriver,
+    pub(super) reachability: Reachability,
+    pub(super) relay_policy: RelayPolicy,
     pub(super) work: VecDeque<Work>,
     pub(super) upgrade: UpgradeWatch,
     pub(super) recovery: RecoveryWatch,
@@ -158,6 +164,9 @@ impl OpenPool {
             uplink,
             clients,
             paths,
+            pipes: PipeDriver::new(&Seed::new(seed)),
+            reachability: Reachability::default(),
+            relay_policy: RelayPolicy::default(),
             work,
             upgrade,
             recovery,
@@ -213,6 +222,8 @@ impl OpenPool {
     /// Waits for one cluster event or timer, and handles it. Cancel-safe.
     pub async fn wait(&mut self) {
         let timeout = self.machine.poll_timeout().into_iter().chain(self.flush_until).min();
+        let timeout =
+            timeout.into_iter().chain(self.pipes.machine.poll_timeout().map(|at| self.machine.to_instant(at))).min();
         let timer = async {
             match timeout {
                 Some(at) => sleep_until(at).await,
@@ -236,22 +247,37 @@ impl OpenPool {
                 self.upgrade.start_check(&*self.uplink.port);
             }
             () = timer => self.input(Input::Timeout),
+            Some((pipe, event)) = self.pipes.events.recv() => self.handle_pipe_event(pipe, event),
         }
     }
 
     /// Feeds an input to the state machine and handles its outputs.
     pub fn input(&mut self, input: Input) {
-        self.paths.count_traffic(&input);
-        self.machine.handle_input(input);
+        if let Some(input) = self.pipes.machine.filter_input(self.machine.time(), input) {
+            self.feed_peer(input);
+        }
         self.handle_outputs();
+    }
+
+    pub(super) fn feed_peer(&mut self, input: Input) {
+        self.paths.count_traffic(&input);
+        self.relay_policy.track_input(&input);
+        self.machine.handle_input(input);
     }
 
     pub(super) fn handle_outputs(&mut self) {
         self.copy_commits_of_short_ledger();
-        while let Some(output) = self.machine.peer.poll_output() {
-            self.handle_output(output);
+        self.follow_relay_setting();
+        loop {
+            while let Some(output) = self.machine.peer.poll_output() {
+                self.handle_output(output);
+            }
+            if !self.handle_pipe_outputs() {
+                break;
+            }
         }
         self.warn_of_expired_unsent();
+        self.report_unreachable();
         // Marks and edits of messages have changed, so front ends read the history again.
         if std::mem::replace(&mut self.late_revision, self.machine.peer.log().late_revision()) != self.late_revision {
             self.has_new_offers = true;
@@ -365,11 +391,15 @@ impl OpenPool {
                 let hashes = self.machine.peer.hashes_for(&call);
                 self.uplink.spawn_call(id, call, hashes);
             }
-            Output::Link(command) => {
+            Output::Link(mut command) => {
+                if !self.relay_policy.screen(&mut command) {
+                    return;
+                }
+                self.reachability.track_link_command(&command);
                 self.paths.track_link_command(&command);
-                self.work.push_back(Work::Link(command));
+                self.pipes.machine.handle_command(self.machine.time(), command);
             }
-            Output::Send(connection, channel, frames) => self.work.push_back(Work::Send(connection, channel, frames)),
+            Output::Send(connection, channel, frames) => self.pipes.machine.send(connection, channel, frames),
             Output::Persist { sequence, records } => self.work.push_back(Work::Persist(sequence, records)),
             Output::Files(command) => self.work.push_back(Work::Files(command)),
             Output::Reply(id, reply) => self.handle_reply(id, reply),

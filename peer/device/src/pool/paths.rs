@@ -59,6 +59,10 @@ impl Paths {
             .then(|| Event::Path { path: path_view(peer, id, path), changed: before.is_some() })
     }
 
+    pub(super) fn selected(&self) -> impl Iterator<Item = (ConnectionId, &LinkPath)> {
+        self.0.iter().filter_map(|(id, it)| Some((*id, it.path.as_ref()?)))
+    }
+
     pub(super) fn path_views(&self, peer: &Peer) -> Vec<PathView> {
         self.link_views(peer).map(|link| link.path).collect()
     }

@@ -164,6 +164,7 @@ impl OpenPool {
     /// Returns the gravest condition that limits the pool.
     pub(super) fn problem(&self) -> Option<PoolProblem> {
         let peer = &self.machine.peer;
+        let unreachable = self.unreachable_devices();
         let (kind, reason) = if peer.is_ledger_forked() {
             (ProblemKind::Forked, self.fork_warning())
         } else if let Some(wait) = &self.recovery.wait {
@@ -181,8 +182,8 @@ impl OpenPool {
             let text = "this device has no key of the pool yet. It gets one when the cluster is reachable";
             (ProblemKind::NoKey, text.to_owned().into())
         } else {
-            return None;
+            (ProblemKind::Unreachable, super::reachability::warning(&unreachable)?)
         };
-        Some(PoolProblem { kind, can_write: !peer.is_ledger_forked() && !peer.lacks_pool_key(), reason })
+        Some(PoolProblem { kind, can_write: !peer.is_ledger_forked() && !peer.lacks_pool_key(), reason, unreachable })
     }
 }

@@ -83,6 +83,17 @@ pub struct TabMeasurements {
     pub ahead_ms: f64,
 }
 
+/// The successor of [`TabMeasurements`].
+#[doc(hidden)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TabMeasurements"))]
+pub struct TabFindings {
+    #[serde(flatten)]
+    pub basic: TabMeasurements,
+    /// Whether the cluster relays over its own connection, which needs no TURN allocation.
+    pub has_pipes: bool,
+}
+
 /// A STUN or TURN server, as a browser's `RTCIceServer`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]

@@ -14,8 +14,9 @@ use crate::api::{self, ApiError, ErrorCode, MemberView, Reply, StatusView};
 use crate::home::KnownPool;
 use crate::home::contacts::{Contact, safety_number_qr_text};
 use crate::operations::pools::{self, RoleName};
+use crate::operations::relay::{self, AllSettings};
 use crate::operations::reports::{self, PoolReports};
-use crate::operations::settings::{Settings, SettingsChange};
+use crate::operations::settings::SettingsChange;
 use crate::operations::{invites, mailbox, micros_to_ms, parse_id, resume, saved};
 
 #[derive(Deserialize)]
@@ -82,6 +83,11 @@ pub(super) enum Request {
     },
     /// Switches the pool's mailbox on or off, and returns the settings.
     SetMailbox {
+        pool: Hex<PoolId>,
+        on: bool,
+    },
+    /// Allows or refuses relay servers, and returns the settings.
+    SetRelay {
         pool: Hex<PoolId>,
         on: bool,
     },
@@ -194,12 +200,17 @@ pub(super) async fn answer(context: &RequestContext, request: Request) -> Result
                 change.make(&cluster()?, pool.0).await?;
                 context.reload_open_pool().await;
             }
-            return Ok(ServerValue::Settings(Settings::of(&cluster()?, pool.0).await?).into());
+            return Ok(ServerValue::Settings(AllSettings::of(&cluster()?, pool.0).await?).into());
         }
         Request::SetMailbox { pool, on } => {
             mailbox::switch(&cluster()?, pool.0, on).await?;
             context.reload_open_pool().await;
-            return Ok(ServerValue::Settings(Settings::of(&cluster()?, pool.0).await?).into());
+            return Ok(ServerValue::Settings(AllSettings::of(&cluster()?, pool.0).await?).into());
+        }
+        Request::SetRelay { pool, on } => {
+            relay::switch(&cluster()?, pool.0, on).await?;
+            context.reload_open_pool().await;
+            return Ok(ServerValue::Settings(AllSettings::of(&cluster()?, pool.0).await?).into());
         }
         Request::Unread => return Ok(ServerValue::Unread(mailbox::unread(&cluster()?).await?).into()),
         Request::PushKey => {

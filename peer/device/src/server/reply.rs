@@ -8,9 +8,9 @@ use crate::operations::invites::InvitePreview;
 use crate::operations::mailbox::UnreadCounts;
 use crate::operations::pictures::PictureView;
 use crate::operations::pool_log::PoolLog;
+use crate::operations::relay::AllSettings;
 use crate::operations::reports::ReportView;
 use crate::operations::saved::SavedList;
-use crate::operations::settings::Settings;
 
 /// One line of a reply, in the format of [`ReplyLine`](crate::api::ReplyLine).
 #[derive(Serialize)]
@@ -78,7 +78,7 @@ pub(super) enum ServerValue {
     Invites(Vec<InviteView>),
     Members(Vec<MemberView>),
     SafetyNumbers(SafetyNumbers),
-    Settings(Settings),
+    Settings(AllSettings),
     Saved(SavedList),
     Reports(Vec<ReportView>),
     Unread(Vec<UnreadCounts>),

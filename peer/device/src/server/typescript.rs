@@ -5,7 +5,7 @@ use std::path::Path;
 
 use ts_rs::{Config, TS, TypeVisitor};
 
-use super::diagnostics::{Report, TabMeasurements};
+use super::diagnostics::{Report, TabFindings};
 use super::http::{EnterReply, ServedFile, UploadLine, UploadRequest};
 use super::reply::ServerReplyLine;
 use super::{account, people, pools, security};
@@ -69,7 +69,7 @@ fn generated_file_is_current() {
     all.visit::<security::Request>();
     all.visit::<ServerReplyLine>();
     all.visit::<Report>();
-    all.visit::<TabMeasurements>();
+    all.visit::<TabFindings>();
     all.visit::<EnterReply>();
     all.visit::<UploadRequest>();
     all.visit::<UploadLine>();

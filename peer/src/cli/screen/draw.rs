@@ -9,7 +9,7 @@ use ratatui::widgets::{Block, Borders, Padding};
 use super::editor::ActiveCompletion;
 use super::rows::{self, Row};
 use super::state::State;
-use crate::api::{DeviceView, StatusView};
+use crate::api::{DeviceView, ProblemKind, StatusView};
 use crate::cli::print::{self, sanitize_line};
 use crate::cli::progress::ProgressSnapshot;
 
@@ -85,9 +85,15 @@ fn truncate_rows(mut rows: Vec<Row>, most: usize) -> Vec<Row> {
 
 fn title_row(state: &State) -> Row {
     let Some(status) = &state.status else { return Line::from(" opening").reversed() };
+    let problem = status.problem.as_ref().filter(|problem| problem.kind != ProblemKind::Unreachable);
     let parts = [
-        status.problem.as_ref().map(|problem| if problem.can_write { "waiting" } else { "read-only" }.to_owned()),
+        problem.map(|problem| if problem.can_write { "waiting" } else { "read-only" }.to_owned()),
         (!status.cluster_connected).then(|| "cluster unreachable".to_owned()),
+        match status.unreachable() {
+            [] => None,
+            [only] => Some(format!("can't reach {}", sanitize_line(&only.device.author))),
+            several => Some(format!("can't reach {} devices", several.len())),
+        },
         (status.gaps || !status.unheard.is_empty()).then(|| "messages may be missing".to_owned()),
         Some(format!("{} here", status.present.len())),
         (state.activity.undelivered > 0).then(|| format!("{} only on this device", state.activity.undelivered)),
@@ -185,6 +191,7 @@ fn member_rows(state: &State, status: &StatusView) -> Vec<Row> {
         rows.extend(devices.iter().map(|device| {
             let way = match status.paths.iter().find(|path| path.to.device_id == device.device_id) {
                 _ if device.this_device => "this one",
+                _ if status.unreachable().iter().any(|it| it.device.device_id == device.device_id) => "no link",
                 Some(path) => &path.way,
                 None if status.linked.contains(&device.device_id) => "linked",
                 None if status.connecting.contains(&device.device_id) => "connecting",

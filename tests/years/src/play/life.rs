@@ -58,6 +58,7 @@ impl Play<'_> {
                     self.model.posts.iter_mut().filter(|_| !on).for_each(|post| post.mailed_to.clear());
                 }
             }
+            Life::Relay => _ = self.change(Change::Relay { by: owner, on: choice < 60 })?,
             Life::Retention => {
                 self.model.has_had_retention |= self.change(Change::Retention { by: owner, on: choice < 90 })?
             }

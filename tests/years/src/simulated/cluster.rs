@@ -116,6 +116,7 @@ impl Cluster {
             Change::Leave(device) => self.commit(device, removal(self.devices[&device].person))?,
             Change::Remove { by, person } => self.commit(by, removal(person))?,
             Change::Mailbox { by, on } => self.commit(by, Action::set_mailbox(on))?,
+            Change::Relay { by, on } => self.commit(by, Action::set_relay(on))?,
             Change::Retention { on, .. } => {
                 let rule = meta::Retention { keep_seconds: KEEP_DAYS * DAY_MS / 1_000, since_us: micros(now_ms) };
                 self.retention = on.then(|| self.retention.unwrap_or(rule));

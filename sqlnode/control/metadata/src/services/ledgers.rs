@@ -137,7 +137,7 @@ fn waits_with_the_account(tx: &mut Tx<'_>, pool: PoolId, caller: &Caller, commit
         }
         Action::Remove { account, .. } => role_of(tx, pool, *account)?.is_some() && accounts::is_active(tx, *account)?,
         Action::SetRole(..) | Action::SetKey(_) | Action::Propose(_) => true,
-        action => action.mailbox_setting() == Some(false),
+        action => action.mailbox_setting().or(action.relay_setting()) == Some(false),
     };
     Ok(shuts_out || unlinked_devices::is_unlinked(tx, caller.device)?)
 }
