@@ -76,6 +76,8 @@ pub use network::negotiation::{ChannelId, ConnectionId, LinkCommand};
 pub use network::signal::{Candidate, Fingerprint, Purpose};
 #[doc(hidden)]
 pub use peer::Detour;
+#[doc(hidden)]
+pub use peer::pipes;
 pub use peer::{Config, Peer, RestoredState, Upload, UploadState};
 pub use rockpool_trust::identity;
 pub use roster::{

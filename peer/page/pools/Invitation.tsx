@@ -27,7 +27,7 @@ export function createInviteCheck(): Accessor<InviteCheck | undefined> {
 
 export function Invitation(props: { of?: InvitePreview | null }): JSX.Element {
   return (
-    <Show when={props.of} keyed>
+    <Show when={props.of?.members ? props.of : undefined} keyed>
       {({ pool, inviter, members }) => (
         <p class="note">
           {inviter

@@ -61,10 +61,9 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
   const logOut = () => attempt(device.ask("log_out", {}).finally(done));
   function joined(pool: KnownPool | null, made?: SignedUp) {
     setThrough(true);
-    if (pool) {
-      rememberPool(pool.pool_id);
-      holdInvite(undefined);
-    }
+    if (pool) rememberPool(pool.pool_id);
+    // An operator's invite leads to no pool, and is used up by the sign-up.
+    if (pool || made) holdInvite(undefined);
     go("talk");
     return props.onChanged(made).finally(() => setThrough(false));
   }
@@ -101,7 +100,7 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
       <Screen
         title={t("Create your account")}
         about={
-          invite()
+          invite() && check()?.preview?.members !== 0
             ? t("Then you are in the pool that you were invited to.")
             : t(
                 "Talk and share files straight between your devices and your friends', encrypted end to end. No email, no phone number.",

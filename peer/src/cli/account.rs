@@ -9,7 +9,7 @@ use super::secret::PasswordArgs;
 use super::stranded::{self, Departure};
 use super::{Context, pasted, pools, print};
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{Cluster, DeviceIdentity, Invite, add_server, cluster_of, host_name};
+use crate::client::{Cluster, DeviceIdentity, GivenAddress, Invite, add_server, cluster_of, host_name};
 use crate::home::{DeviceSecret, KnownPool, LoginSession};
 use clap::{Args, Subcommand, ValueEnum};
 use rockpool_device::operations::account::{self as operations, device_type};
@@ -97,10 +97,11 @@ pub(super) enum DeviceCommand {
 pub(super) enum ServerCommand {
     /// Use the cluster at this address, which its operator gives you
     ///
-    /// The node must present the CA certificate with the fingerprint in the address.
+    /// The node must present the CA certificate with the fingerprint in the address. For an https:// address, the
+    /// site's certificate vouches for that fingerprint.
     #[command(after_help = "Example:\n  rockpool server add rockpool://node1.example.org:7400/#FINGERPRINT")]
     Add {
-        /// The cluster's address, as rockpool://HOST:7400/#FINGERPRINT, or an invite; "-" reads standard input
+        /// The cluster's address, as https://HOST or rockpool://HOST:7400/#FINGERPRINT, or an invite; "-" reads standard input
         address: String,
     },
     /// Show the cluster and its nodes, and whether it is reachable
@@ -222,7 +223,8 @@ pub(super) async fn run_device_command(context: &Context, command: DeviceCommand
 pub(super) async fn run_server_command(context: &Context, command: ServerCommand) -> Result<(), ApiError> {
     match command {
         ServerCommand::Add { address } => {
-            add_server(&context.home, &pasted::from_argument(Some(&address), "the address", str::parse)?).await?;
+            let given: GivenAddress = pasted::from_argument(Some(&address), "the address", str::parse)?;
+            add_server(&context.home, &given.resolve().await?).await?;
         }
         ServerCommand::Show => {}
     }

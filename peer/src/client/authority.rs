@@ -5,19 +5,19 @@
 //! the handshake, and only one with that hash is accepted. After a rotation the chain also holds the earlier CAs, each
 //! with a cross-certificate for its successor.
 
+use super::dial::{DialError, dial};
 use crate::api::{ApiError, ErrorCode, Remedy};
 use crate::home::{Home, Server};
 use rockpool_device::client::ServerAddress;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio_rustls::TlsConnector;
 
 /// The name that every node's certificate carries, whatever its addresses.
 pub(crate) const CLUSTER_TLS_NAME: &str = "rockpool.internal";
@@ -52,38 +52,18 @@ pub async fn fetch_authority(server: &ServerAddress) -> Result<String, ApiError>
 /// Returns the cluster's entry, and the fingerprints of all CAs in the node's chain under which it is valid. They come
 /// from one handshake, since an impostor could pass a second one on to the real cluster.
 async fn verify_node(server: &ServerAddress) -> Result<(Server, Vec<String>), ApiError> {
-    let unreachable = |what: String| {
-        ApiError::new(ErrorCode::Unavailable, format!("no cluster answers at {}: {what}", server.address))
-    };
-    let verifier = Arc::new(PinnedAuthority::new(&server.fingerprint));
-    let config = ClientConfig::builder_with_provider(verifier.provider.clone())
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default protocol versions")
-        .dangerous()
-        .with_custom_certificate_verifier(verifier.clone())
-        .with_no_client_auth();
-    let stream = rockpool_os::connect(&server.address, CONNECT_TIMEOUT).await;
-    let stream = stream.map_err(|error| unreachable(error.to_string()))?;
-    let handshake = async {
-        let name = ServerName::try_from(CLUSTER_TLS_NAME).expect("a constant DNS name");
-        TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
-            if verifier.is_mismatch() {
-                ApiError::new(
-                    ErrorCode::Denied,
-                    format!(
-                        "the node at {} does not have the fingerprint in the address: it belongs to another cluster, or \
-                         the connection is being intercepted. Ask the operator for the address again",
-                        server.address
-                    ),
-                )
-            } else {
-                unreachable(error.to_string())
-            }
-        })
-    };
-    let mut stream = tokio::time::timeout(CONNECT_TIMEOUT, handshake)
-        .await
-        .map_err(|_| unreachable("no answer in time".into()))??;
+    let dialled = dial(&server.address, || PinnedAuthority::new(&server.fingerprint), CONNECT_TIMEOUT).await;
+    let (mut stream, verifier) = dialled.map_err(|error| match error {
+        DialError::OtherAuthority => ApiError::new(
+            ErrorCode::Denied,
+            format!(
+                "the node at {} does not have the fingerprint in the address: it belongs to another cluster, or the \
+                 connection is being intercepted. Ask the operator for the address again",
+                server.address
+            ),
+        ),
+        _ => ApiError::new(ErrorCode::Unavailable, format!("no cluster answers at {}: {error}", server.address)),
+    })?;
     let _ = tokio::io::AsyncWriteExt::shutdown(&mut stream).await;
     let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
     let (leaf, rest) = chain.expect("a handshake succeeds only with a certificate");

@@ -117,7 +117,7 @@ impl Host for PageHost {
     }
 
     async fn add_server(&self, address: &str) -> Result<(), ApiError> {
-        client::add_server(self.home(), &address.parse()?).await?;
+        client::add_server(self.home(), &address.parse::<client::GivenAddress>()?.resolve().await?).await?;
         self.cluster()?.describe().await.map(drop)
     }
 

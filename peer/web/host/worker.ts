@@ -24,8 +24,8 @@ const beAlone = () =>
     navigator.locks.request("rockpool", { ifAvailable: true }, (lock) => (lock ? hold() : wait())).catch(reject);
   });
 
-function socket() {
-  const socket = new WebSocket(`${origin.replace("http", "ws")}/attach`);
+function socket(path: string) {
+  const socket = new WebSocket(`${origin.replace("http", "ws")}${path}`);
   socket.binaryType = "arraybuffer";
   const opened = new Promise((resolve) => (socket.onopen = resolve));
   const incoming = new ReadableStream({

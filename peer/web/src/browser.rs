@@ -21,7 +21,7 @@ extern "C" {
     #[wasm_bindgen(method)]
     pub(crate) fn handled(this: &Browser, link: u32, bytes: usize);
     #[wasm_bindgen(method)]
-    pub(crate) fn socket(this: &Browser) -> Socket;
+    pub(crate) fn socket(this: &Browser, path: &str) -> Socket;
     /// Loads the next page of a pool's `[key, value]` rows, in key order, starting after `after`.
     #[wasm_bindgen(method, catch)]
     pub(crate) async fn load(this: &Browser, pool: &str, after: &[u8]) -> Result<JsValue, JsValue>;
@@ -79,7 +79,7 @@ extern "C" {
     #[wasm_bindgen(method)]
     pub(crate) fn close(this: &Handle);
 
-    /// The signalling stream's WebSocket.
+    /// The WebSocket of a streaming call.
     #[derive(Clone)]
     pub(crate) type Socket;
     #[wasm_bindgen(method)]

@@ -1,11 +1,13 @@
-//! The transport to the node that served the page: gRPC-web for calls, and a WebSocket for the bidirectional signalling
+//! The transport to the node that served the page: gRPC-web for calls, and a WebSocket for each bidirectional
 //! stream.
 
 use futures::StreamExt as _;
+use futures::stream::BoxStream;
 use js_sys::Uint8Array;
-use prost::Message as _;
-use rockpool_device::client::{Channel, Incoming, Transport};
-use rockpool_proto::meta::v1::{FromCluster, ToCluster};
+use prost::Message;
+use rockpool_device::client::{Channel, Incoming, IncomingPipe, Transport};
+use rockpool_proto::internal::meta::v1::PipeMessage;
+use rockpool_proto::meta::v1::ToCluster;
 use send_wrapper::SendWrapper;
 use tokio::sync::mpsc;
 use tonic::body::Body;
@@ -38,14 +40,18 @@ impl Transport for WebTransport {
     }
 
     async fn attach(&self, _: Channel, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status> {
-        SendWrapper::new(async { open_signalling_stream(self.browser.socket(), outgoing).await }).await
+        SendWrapper::new(async { open_stream(self.browser.socket("/attach"), outgoing).await }).await
+    }
+
+    async fn pipe(&self, _: Channel, outgoing: Request<mpsc::Receiver<PipeMessage>>) -> Result<IncomingPipe, Status> {
+        SendWrapper::new(async { open_stream(self.browser.socket("/pipe"), outgoing).await }).await
     }
 }
 
-async fn open_signalling_stream(
+async fn open_stream<Up: Message + 'static, Down: Message + Default + 'static>(
     socket: Socket,
-    outgoing: Request<mpsc::Receiver<ToCluster>>,
-) -> Result<Incoming, Status> {
+    outgoing: Request<mpsc::Receiver<Up>>,
+) -> Result<BoxStream<'static, Result<Down, Status>>, Status> {
     socket.send(outgoing.metadata().get("authorization").and_then(|it| it.to_str().ok()).unwrap_or_default().into());
     let (reader, mut outgoing) = (Reader(socket.clone()), outgoing.into_inner());
     spawn_local(async move {
@@ -55,13 +61,13 @@ async fn open_signalling_stream(
         socket.send("end".into());
     });
     // The node's first WebSocket message is a status that reports whether it accepted the stream.
-    reader.next().await?;
+    reader.next::<Down>().await?;
     let incoming =
         futures::stream::try_unfold(reader, |reader| async { Ok(reader.next().await?.map(|it| (it, reader))) });
     Ok(SendWrapper::new(incoming).boxed())
 }
 
-/// The receiving half of the signalling stream. Dropping it closes the socket.
+/// The receiving half of a stream. Dropping it closes the socket.
 struct Reader(Socket);
 
 #[derive(serde::Deserialize)]
@@ -72,12 +78,10 @@ struct StreamStatus {
 
 impl Reader {
     /// Returns the next message from the cluster, or `None` for an OK status.
-    async fn next(&self) -> Result<Option<FromCluster>, Status> {
+    async fn next<Down: Message + Default>(&self) -> Result<Option<Down>, Status> {
         let message = self.0.next().await;
         if let Some(bytes) = message.dyn_ref::<Uint8Array>() {
-            return FromCluster::decode(&bytes.to_vec()[..])
-                .map(Some)
-                .map_err(|error| Status::internal(error.to_string()));
+            return Down::decode(&bytes.to_vec()[..]).map(Some).map_err(|error| Status::internal(error.to_string()));
         }
         match message.as_string().and_then(|text| serde_json::from_str(&text).ok()) {
             Some(StreamStatus { code: 0, .. }) => Ok(None),

@@ -24,6 +24,7 @@ mod script;
 mod sctp;
 mod sql;
 mod trust;
+mod turn;
 
 pub use script::mutate;
 
@@ -57,6 +58,7 @@ targets! {
     pg_login: node::pg::fuzz_login, node::pg::login_seeds;
     pg_messages: node::pg::fuzz_session_messages, node::pg::message_seeds;
     grpc: node::grpc::fuzz_grpc_call, node::grpc::seeds;
+    turn: turn::fuzz_packets, turn::seeds;
     sql: sql::fuzz_statements, sql::statement_seeds;
     values: sql::fuzz_parameter_values, sql::value_seeds;
     frames: device::fuzz_frames, device::frame_seeds;

@@ -36,6 +36,7 @@ mod links;
 mod mailbox;
 mod membership;
 mod misbehaviour;
+pub mod pipes;
 mod presence;
 mod queries;
 mod recovery;

@@ -345,6 +345,11 @@ impl Cluster {
         }
     }
 
+    /// Returns the transport, and the address of the node in use.
+    pub(super) fn transport_and_node(&self) -> (&dyn Transport, String) {
+        (&*self.shared.transport, self.shared.state.lock().server.addresses.first().cloned().unwrap_or_default())
+    }
+
     pub(super) fn can_choose_node(&self) -> bool {
         self.shared.transport.can_choose_node()
     }

@@ -81,7 +81,12 @@ impl Invite {
 
     /// Returns whether the pool admitted no guests when the link was made. It is a hint: the cluster decides.
     pub fn is_for_accounts_only(&self) -> bool {
-        self.accounts_only
+        self.accounts_only || self.is_for_sign_up_only()
+    }
+
+    /// Returns whether this is an operator's invite, which allows a sign-up and leads to no pool.
+    pub(crate) fn is_for_sign_up_only(&self) -> bool {
+        self.pool == PoolId([0; 16])
     }
 
     /// Returns the invite link, which is a secret.

@@ -38,6 +38,7 @@ mod pictures;
 mod pools;
 mod profiles;
 mod recovery;
+mod relay;
 mod reports;
 mod resync;
 mod revocation;
@@ -56,4 +57,6 @@ pub use invite::Invite;
 pub(crate) use resync::{PoolResync, UNKNOWN_DEVICE_CAUSE};
 pub(crate) use secrets::SecretUse;
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};
+#[doc(hidden)]
+pub use transport::IncomingPipe;
 pub use transport::{Channel, Incoming, REPLY_BYTES_MAX, Transport};

@@ -1,6 +1,7 @@
 //! The transport abstraction for RPCs to a node.
 
 use futures::stream::BoxStream;
+use rockpool_proto::internal::meta::v1::PipeMessage;
 use rockpool_proto::meta::v1::{FromCluster, ToCluster};
 use tokio::sync::mpsc;
 use tonic::body::Body;
@@ -15,6 +16,9 @@ pub type Channel = BoxCloneSyncService<http::Request<Body>, http::Response<Body>
 
 /// The cluster's half of a signalling stream.
 pub type Incoming = BoxStream<'static, Result<FromCluster, Status>>;
+
+/// The cluster's half of a pipe.
+pub type IncomingPipe = BoxStream<'static, Result<PipeMessage, Status>>;
 
 /// Connects to nodes, over gRPC or gRPC-web.
 #[async_trait::async_trait]
@@ -35,4 +39,14 @@ pub trait Transport: Send + Sync {
 
     /// Opens a signalling stream on `channel`. Closing `outgoing` ends the stream cleanly.
     async fn attach(&self, channel: Channel, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status>;
+
+    /// Calls `Relay.Pipe` on `channel`.
+    #[doc(hidden)]
+    async fn pipe(
+        &self,
+        _channel: Channel,
+        _outgoing: Request<mpsc::Receiver<PipeMessage>>,
+    ) -> Result<IncomingPipe, Status> {
+        Err(Status::unimplemented("this transport has no pipes"))
+    }
 }

@@ -44,7 +44,7 @@ pub async fn sign_up(
 ) -> Result<(LoginSession, Option<Pool>), ApiError> {
     let ticket = invite.map_or(&[][..], |invite| &invite.ticket);
     let (session, pool) = cluster.sign_up(login_name, display_name, password, device, ticket).await?;
-    if let Some(invite) = invite {
+    if let Some(invite) = invite.filter(|invite| !invite.is_for_sign_up_only()) {
         cluster.accept(invite, Some(session.login_name.clone())).await?;
     }
     Ok((session, pool))

@@ -33,6 +33,7 @@ pub async fn create(cluster: &Cluster, pool: PoolId, uses: u32, ttl: Duration) -
 pub struct InvitePreview {
     /// The pool's name.
     pub pool: String,
+    /// 0 for an operator's invite, which leads to no pool.
     pub members: u32,
     /// `None` if this account is in the pool already.
     pub inviter: Option<PersonView>,

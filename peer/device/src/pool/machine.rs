@@ -44,6 +44,10 @@ impl Machine {
         self.peer.poll_timeout().map(|time| self.clock.to_instant(time))
     }
 
+    pub(super) fn to_instant(&self, time: Time) -> Instant {
+        self.clock.to_instant(time)
+    }
+
     /// Returns whether the state machine has work that is due, or that it has put off for a millisecond.
     pub(super) fn is_due(&self) -> bool {
         self.peer.poll_timeout().is_some_and(|at| at <= self.clock.now().time.after(Duration::from_millis(1)))

@@ -61,6 +61,12 @@ pub trait ClusterPort: Send {
         Box::pin(async { Ok(None) })
     }
 
+    /// Returns the client through which pipes are opened, if the port has one.
+    #[doc(hidden)]
+    fn cluster(&self) -> Option<&Cluster> {
+        None
+    }
+
     /// Ends this device's presence in the pool.
     async fn close(self: Box<Self>);
 }
@@ -171,6 +177,10 @@ impl ClusterPort for GrpcClusterPort {
 
     fn doubted_lead_ms(&self) -> i64 {
         self.cluster.doubted_lead_ms()
+    }
+
+    fn cluster(&self) -> Option<&Cluster> {
+        Some(&self.cluster)
     }
 
     async fn close(self: Box<Self>) {

@@ -92,6 +92,9 @@ pub(super) async fn describe_before_prompting(
 }
 
 fn format_preview(preview: &InvitePreview) -> String {
+    if preview.members == 0 {
+        return "This invite lets you create an account. It leads to no pool".to_owned();
+    }
     let pool = print::sanitize_line(&preview.pool);
     let Some(inviter) = &preview.inviter else { return format!("You are in {pool} already") };
     let members = print::plural(preview.members as usize, "member", "members");

@@ -2,7 +2,7 @@
 
 mod channel;
 mod extra;
-mod tunnels;
+pub(super) mod tunnels;
 
 use std::collections::BTreeMap;
 

@@ -10,7 +10,7 @@
 //! downloader opens another through the next carrier. Of two tunnels between the same devices, the higher id wins.
 
 mod handshake;
-mod stream;
+pub(in crate::peer) mod stream;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -107,7 +107,7 @@ struct Tunnel {
 enum State {
     /// We have sent this half of the key.
     Opening(Key),
-    Open(Stream),
+    Open(Stream<Purpose>),
 }
 
 /// The tunnels that end at this device, by their other ends.

@@ -1,4 +1,4 @@
-//! An open tunnel: messages as a sequence of encrypted records, under a window that the other end's acknowledgements move.
+//! An open tunnel or pipe: messages as a sequence of encrypted records, under a window that the other end's acknowledgements move.
 //!
 //! Records are numbered implicitly, so one that was lost, repeated or reordered fails to decrypt.
 
@@ -14,23 +14,35 @@ use crate::network::signal::Purpose;
 const WINDOW_BYTES: u64 = 2 << 20;
 /// The most bytes that wait for the window: twice what a seeder reads ahead.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
-const RECORD_BYTES_MAX: usize = PEER_FRAME_BYTES_MAX - 1024;
+/// Leaves room for the encryption within the 32 KiB that a pipe takes.
+const RECORD_BYTES_MAX: usize = 32 * 1024 - 64;
 
 // The first byte of a record.
 const PART: u8 = 0;
-const END_OF_CONTROL: u8 = 1;
-const END_OF_BULK: u8 = 2;
+const END_OF_PLAIN: u8 = 1;
+const END_OF_COUNTED: u8 = 2;
 const ACKNOWLEDGEMENT: u8 = 3;
+
+/// The two kinds of message in a stream. The sender is told how many bytes of the second have gone out.
+pub(in crate::peer) trait MessageKind: Copy + PartialEq {
+    const PLAIN: Self;
+    const COUNTED: Self;
+}
+
+impl MessageKind for Purpose {
+    const PLAIN: Self = Purpose::Control;
+    const COUNTED: Self = Purpose::Bulk;
+}
 
 /// The stream cannot continue.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Broken;
+pub(in crate::peer) struct Broken;
 
 #[derive(Debug)]
-pub(super) struct Stream {
+pub(in crate::peer) struct Stream<K> {
     key: Key,
     is_opener: bool,
-    queue: VecDeque<(Purpose, Bytes)>,
+    queue: VecDeque<(K, Bytes)>,
     queued_bytes: usize,
     sent_records: u64,
     /// The sizes of the unacknowledged records, without acknowledgements.
@@ -41,8 +53,8 @@ pub(super) struct Stream {
     partial: Vec<u8>,
 }
 
-impl Stream {
-    pub(super) fn new(key: Key, is_opener: bool) -> Stream {
+impl<K: MessageKind> Stream<K> {
+    pub(in crate::peer) fn new(key: Key, is_opener: bool) -> Self {
         Stream {
             key,
             is_opener,
@@ -58,14 +70,19 @@ impl Stream {
     }
 
     /// Queues a message. Fails if the other end keeps requesting without reading.
-    pub(super) fn push(&mut self, purpose: Purpose, message: Bytes) -> Result<(), Broken> {
+    pub(in crate::peer) fn push(&mut self, purpose: K, message: Bytes) -> Result<(), Broken> {
         self.queued_bytes += message.len();
         self.queue.push_back((purpose, message));
         if self.queued_bytes > QUEUED_BYTES_MAX { Err(Broken) } else { Ok(()) }
     }
 
-    /// Returns the next record to send, and how many bytes of bulk frames it holds.
-    pub(super) fn poll_record(&mut self) -> Option<(Bytes, u64)> {
+    /// Returns whether a new message would wait behind more than a frame.
+    pub(in crate::peer) fn is_backed_up(&self) -> bool {
+        self.in_flight_bytes > PEER_FRAME_BYTES_MAX as u64
+    }
+
+    /// Returns the next record to send, and how many bytes of counted messages it holds.
+    pub(in crate::peer) fn poll_record(&mut self) -> Option<(Bytes, u64)> {
         if self.owed_acknowledgements > 0 {
             self.owed_acknowledgements -= 1;
             return Some((self.seal(ACKNOWLEDGEMENT, &[]), 0));
@@ -74,8 +91,8 @@ impl Stream {
         let (purpose, part) = (*purpose, rest.split_to(rest.len().min(RECORD_BYTES_MAX)));
         let kind = match purpose {
             _ if !rest.is_empty() => PART,
-            Purpose::Control => END_OF_CONTROL,
-            Purpose::Bulk => END_OF_BULK,
+            _ if purpose == K::PLAIN => END_OF_PLAIN,
+            _ => END_OF_COUNTED,
         };
         if kind != PART {
             self.queue.pop_front();
@@ -84,11 +101,11 @@ impl Stream {
         self.queued_bytes -= part.len();
         self.in_flight.push_back(record.len() as u64);
         self.in_flight_bytes += record.len() as u64;
-        Some((record, if purpose == Purpose::Bulk { part.len() as u64 } else { 0 }))
+        Some((record, if purpose == K::COUNTED { part.len() as u64 } else { 0 }))
     }
 
     /// Decrypts the next record, and returns the message that it completes.
-    pub(super) fn receive(&mut self, record: &[u8]) -> Result<Option<(Purpose, Bytes)>, Broken> {
+    pub(in crate::peer) fn receive(&mut self, record: &[u8]) -> Result<Option<(K, Bytes)>, Broken> {
         let plain = self.key.open(&position(!self.is_opener, self.received_records), record).ok_or(Broken)?;
         self.received_records += 1;
         let (&kind, part) = plain.split_first().ok_or(Broken)?;
@@ -99,8 +116,8 @@ impl Stream {
             }
             _ if self.partial.len() + part.len() > PEER_FRAME_BYTES_MAX => return Err(Broken),
             PART => None,
-            END_OF_CONTROL => Some(Purpose::Control),
-            END_OF_BULK => Some(Purpose::Bulk),
+            END_OF_PLAIN => Some(K::PLAIN),
+            END_OF_COUNTED => Some(K::COUNTED),
             _ => return Err(Broken),
         };
         self.owed_acknowledgements += 1;
@@ -124,11 +141,11 @@ fn position(is_from_opener: bool, number: u64) -> [u8; 16] {
 mod tests {
     use super::*;
 
-    fn ends() -> [Stream; 2] {
+    fn ends() -> [Stream<Purpose>; 2] {
         [true, false].map(|is_opener| Stream::new(Key::new([1; 32]), is_opener))
     }
 
-    fn records(stream: &mut Stream) -> Vec<Bytes> {
+    fn records(stream: &mut Stream<Purpose>) -> Vec<Bytes> {
         std::iter::from_fn(|| stream.poll_record()).map(|(record, _)| record).collect()
     }
 

@@ -1,0 +1,116 @@
+//! The driver of [`Pipes`], which stands between the peer and WebRTC. Each pipe has a task for its stream.
+
+use std::collections::BTreeMap;
+
+use futures::StreamExt as _;
+use n0_future::time::{Duration, sleep};
+use rockpool_peer_core::pipes::{PipeEvent, PipeId, PipeOutput, Pipes};
+use rockpool_peer_core::{ConnectionId, Seed};
+use rockpool_proto::internal::meta::v1::{PipeMessage, PipeOpen};
+use tokio::sync::{mpsc, oneshot};
+
+use super::LinkPath;
+use super::open::{OpenPool, Work};
+use crate::client::Cluster;
+
+/// The most records that wait for a stream: a window of the smallest ones, and as many acknowledgements.
+const QUEUED_RECORDS_MAX: usize = 128 * 1024;
+const QUEUED_EVENTS_MAX: usize = 64;
+/// How long a closed pipe may take to deliver its last records.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+type Events = mpsc::Sender<(PipeId, PipeEvent)>;
+
+pub(super) struct PipeDriver {
+    pub(super) machine: Pipes,
+    /// Dropping an entry ends its task.
+    streams: BTreeMap<PipeId, (mpsc::Sender<PipeMessage>, oneshot::Sender<()>)>,
+    pub(super) events: mpsc::Receiver<(PipeId, PipeEvent)>,
+    report: Events,
+}
+
+impl PipeDriver {
+    pub(super) fn new(seed: &Seed) -> PipeDriver {
+        let (report, events) = mpsc::channel(QUEUED_EVENTS_MAX);
+        PipeDriver { machine: Pipes::new(seed), streams: BTreeMap::new(), events, report }
+    }
+}
+
+impl OpenPool {
+    pub(super) fn handle_pipe_event(&mut self, pipe: PipeId, event: PipeEvent) {
+        self.pipes.machine.handle_event(self.machine.time(), pipe, event);
+        self.handle_outputs();
+    }
+
+    /// Executes the outputs of the pipes. Returns true once it has given the peer an input, whose outputs come first.
+    pub(super) fn handle_pipe_outputs(&mut self) -> bool {
+        let is_allowed = self.machine.peer.ledger().is_none_or(|ledger| ledger.allows_relay());
+        self.pipes.machine.set_allowed(is_allowed && self.uplink.port.cluster().is_some());
+        while let Some(output) = self.pipes.machine.poll_output() {
+            match output {
+                PipeOutput::Peer(input) => {
+                    self.feed_peer(*input);
+                    return true;
+                }
+                PipeOutput::Link(command) => self.work.push_back(Work::Link(command)),
+                PipeOutput::Send(connection, channel, frames) => {
+                    self.work.push_back(Work::Send(connection, channel, frames))
+                }
+                PipeOutput::Open(pipe) => self.open_pipe(pipe),
+                PipeOutput::Write(pipe, data) => {
+                    // After a dropped record the other end fails to decrypt, and closes.
+                    let _ = self.pipes.streams.get(&pipe).map(|(up, _)| up.try_send(PipeMessage { open: None, data }));
+                }
+                PipeOutput::Close(pipe) => drop(self.pipes.streams.remove(&pipe)),
+                PipeOutput::Carrying(connection) => self.report_piped_path(connection),
+            }
+        }
+        false
+    }
+
+    fn open_pipe(&mut self, pipe: PipeId) {
+        let Some(cluster) = self.uplink.port.cluster().cloned() else { return };
+        let ((up, outgoing), (keep, dropped)) = (mpsc::channel(QUEUED_RECORDS_MAX), oneshot::channel());
+        let open = PipeOpen { pool_id: self.pool.0.to_vec().into(), pipe_id: pipe.to_vec().into() };
+        up.try_send(PipeMessage { open: Some(open), ..Default::default() }).expect("a new queue has room");
+        self.pipes.streams.insert(pipe, (up, keep));
+        n0_future::task::spawn(run_stream(cluster, pipe, outgoing, dropped, self.pipes.report.clone()));
+    }
+
+    fn report_piped_path(&mut self, connection: ConnectionId) {
+        let why = Some("no path was found but the one to the server".to_owned());
+        self.path_found(
+            connection,
+            LinkPath { way: "relayed".into(), over: "HTTPS".into(), address: String::new(), why },
+        );
+    }
+}
+
+async fn run_stream(
+    cluster: Cluster,
+    pipe: PipeId,
+    outgoing: mpsc::Receiver<PipeMessage>,
+    dropped: oneshot::Receiver<()>,
+    events: Events,
+) {
+    // Opening is never cancelled, because it may be using a single-use refresh token.
+    let end = match cluster.open_pipe(outgoing).await {
+        Ok(Some(mut incoming)) => {
+            let reading = async {
+                while let Some(Ok(message)) = incoming.next().await {
+                    let _ = events.send((pipe, PipeEvent::Data(message.data))).await;
+                }
+            };
+            tokio::select! {
+                () = reading => PipeEvent::Ended,
+                () = async { dropped.await.ok(); sleep(DRAIN_TIMEOUT).await } => return,
+            }
+        }
+        Ok(None) => PipeEvent::Refused,
+        Err(error) => {
+            tracing::debug!(%error, "a pipe could not be opened");
+            PipeEvent::Ended
+        }
+    };
+    let _ = events.send((pipe, end)).await;
+}
