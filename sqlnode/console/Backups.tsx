@@ -2,7 +2,7 @@
 
 import { For, type JSX, Show, createMemo } from "solid-js";
 import { bytes, moment } from "../../proto/pages/format";
-import type { Backup, Cluster, Overview } from "./api";
+import { type Backup, type Cluster, type Overview, command } from "./api";
 import { duration, micros, shown } from "./figures";
 import { type Column, Copyable, Panel, Table, Tile } from "./parts";
 
@@ -62,7 +62,7 @@ function NodeBackups(props: { overview: Overview; cluster: Cluster }): JSX.Eleme
               <p>No backups are scheduled.</p>
               <Copyable
                 name="Command to schedule backups"
-                text="rockpool-node backup schedule --data /var/lib/rockpool --to s3://BUCKET/rockpool --encrypt-to backup.key.pub"
+                text={command(props.cluster, "backup schedule --to s3://BUCKET/rockpool --encrypt-to backup.key.pub")}
               />
             </>
           }
@@ -98,14 +98,8 @@ function NodeBackups(props: { overview: Overview; cluster: Cluster }): JSX.Eleme
           empty="No backup is known. Replicas don’t help against a dropped table."
         />
       </Panel>
-      <Panel
-        title="Taking one"
-        hint="On a member’s host, with its own data folder after --data. The cluster goes on meanwhile."
-      >
-        <Copyable
-          name="Command to take a backup"
-          text={`rockpool-node backup --data /var/lib/rockpool --to ${folder}`}
-        />
+      <Panel title="Taking one" hint="On this node’s host. The cluster goes on meanwhile.">
+        <Copyable name="Command to take a backup" text={command(props.cluster, `backup --to ${folder}`)} />
         <p>
           A node knows what it has sent, not whether the files are still there. This checks them, and prints their
           fingerprint:

@@ -24,7 +24,7 @@ export function Login() {
         <Problem text={action.error() || ended()} />
         <button class="primary">{action.busy() ? "Checking…" : "Log in"}</button>
         <p class="muted small">
-          Root’s password is the last field of the file <code>pgpass</code> in a node’s data folder.
+          No password at hand? On the node’s host, <code>rockpool-node console</code> prints a link that logs you in.
         </p>
       </form>
     </main>

@@ -6,7 +6,6 @@ import { type Cluster, type Member, type Overview, ask, createAction } from "./a
 import { type Format, duration, ofMember, short, shown } from "./figures";
 import { type Column, Confirm, Copyable, Dialog, Panel, Problem, Table, Tile } from "./parts";
 import { type Chart, Plots } from "./Plots";
-import { UserAddresses } from "./UserAddresses";
 
 const cores: Format = (used) => `${Number((used * 100).toFixed(used < 0.1 ? 1 : 0))} %`;
 
@@ -147,7 +146,6 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
       >
         <Table name="Members" rows={members()} columns={columns} empty="This node knows no members yet." />
       </Panel>
-      <UserAddresses access={props.cluster.user_access} />
       <Plots charts={CHARTS} />
       <Show when={joining() && own()}>
         {(own) => (

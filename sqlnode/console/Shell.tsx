@@ -6,6 +6,7 @@ import icon from "../../proto/pages/icon.svg";
 import { Accounts } from "./Administration";
 import { type Overview, logOut, poll } from "./api";
 import { Backups } from "./Backups";
+import { Home } from "./Home";
 import { Members } from "./Members";
 import { Loaded } from "./parts";
 import { Pools } from "./Pools";
@@ -15,6 +16,7 @@ import { Tables } from "./Tables";
 import { troubles } from "./troubles";
 
 const SECTIONS = [
+  { name: "Home", hash: "#/home", part: Home },
   { name: "Cluster", hash: "#/cluster", part: Members },
   { name: "Statements", hash: "#/statements", part: Statements, forAll: true },
   { name: "Sessions", hash: "#/sessions", part: Sessions, forAll: true },

@@ -29,7 +29,16 @@ export type Member = {
   store_problem?: string | null;
   backups: Backup[];
 };
-export type UserAccess = { address: string; web_url: string | null; stun: boolean; turn: boolean };
+export type UserAccess = {
+  address: string;
+  web_url: string | null;
+  stun: boolean;
+  turn: boolean;
+  relays: boolean;
+  certificate: { source: string; expires_at_s: number; problem: string } | null;
+  sign_ups: string;
+  is_public: boolean;
+};
 /** `figures` has the series of /metrics. */
 export type Cluster = {
   id: string;
@@ -39,6 +48,7 @@ export type Cluster = {
   /** The URL of the database, if the nodes are stateless. */
   external_store?: string | null;
   user_access: UserAccess;
+  data_folder: string;
 };
 /** Only superusers are told of the cluster. */
 export type Overview = {
@@ -89,6 +99,23 @@ export async function ask<Answer>(method: string, path: string, body?: object): 
 
 export const logIn = async (role: string, password: string) =>
   keep((await ask<{ ticket: string }>("POST", "login", { role, password })).ticket);
+
+/** Logs in with the code of a one-time link, which leaves the address bar at once. */
+export async function followLoginLink(): Promise<void> {
+  const code = location.hash.match(/^#login=(.*)/)?.[1];
+  if (!code) return;
+  history.replaceState(null, "", location.pathname);
+  await ask<{ ticket: string }>("POST", "login", { code }).then(
+    (answer) => keep(answer.ticket),
+    (error) => keep(null, error.message),
+  );
+}
+
+/** Returns a command of `rockpool-node` for this node's host. */
+export function command({ data_folder: folder }: Cluster, words: string): string {
+  const quoted = /^[\w./-]+$/.test(folder) ? folder : `'${folder.replaceAll("'", "'\\''")}'`;
+  return `rockpool-node ${words} --data ${quoted}`;
+}
 
 export function logOut() {
   // A node that does not answer lets the ticket expire.

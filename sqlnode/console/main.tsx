@@ -4,10 +4,12 @@ import "../../proto/pages/base.css";
 import "uplot/dist/uPlot.min.css";
 import "./console.css";
 import { Show, render } from "solid-js/web";
-import { ticket } from "./api";
+import { followLoginLink, ticket } from "./api";
 import { Login } from "./Login";
 import { Shell } from "./Shell";
 
+followLoginLink();
+addEventListener("hashchange", followLoginLink);
 render(
   () => (
     <Show when={ticket()} fallback={<Login />}>

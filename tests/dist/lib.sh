@@ -46,7 +46,8 @@ create_root() {
   : >"$machine/root/etc/resolv.conf"
   {
     echo "127.0.0.1 localhost"
-    for n in {1..9}; do echo "$SUBNET.$n host$n.test host$n"; done
+    # Chromium looks the names of STUN servers up with a final dot.
+    for n in {1..9}; do echo "$SUBNET.$n host$n.test host$n host$n.test."; done
   } >"$machine/root/etc/hosts"
   # The machines have no way to a mirror.
   echo 'APT::Install-Recommends "false";' >"$machine/root/etc/apt/apt.conf.d/90offline"
@@ -112,4 +113,19 @@ artefact() {
 voters_are() {
   jq --exit-status --argjson count "$1" \
     '.leader and (.members | length == $count and all(.role == "leader" or .role == "follower"))'
+}
+
+# Starts Pebble on the bridge, with FOLDER/NAME.pem under FOLDER/ca.pem as its own certificate. It knows the machines 4 to 6 by name.
+# Its root goes to FOLDER/pebble-root.pem.
+start_acme_authority() { # FOLDER NAME
+  local n get=(eventually curl --silent --fail --noproxy '*' --cacert "$1/ca.pem")
+  cat >"$1/pebble.json" <<END
+{"pebble": {"listenAddress": "$SUBNET.254:14000", "managementListenAddress": "$SUBNET.254:14001", "httpPort": 80, "tlsPort": 443,
+  "certificate": "$1/$2.pem", "privateKey": "$1/$2.key", "certificateValidityPeriod": 518400}}
+END
+  pebble-challtestsrv -dns01 127.0.0.1:14053 -management 127.0.0.1:14055 -defaultIPv4 "" -defaultIPv6 "" -http01 "" -https01 "" \
+    -tlsalpn01 "" >"$1/dns.log" 2>&1 &
+  for n in 4 5 6; do "${get[@]}" --data "{\"host\": \"host$n.test\", \"addresses\": [\"$SUBNET.$n\"]}" 127.0.0.1:14055/add-a; done
+  PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config "$1/pebble.json" -dnsserver 127.0.0.1:14053 >"$1/pebble.log" 2>&1 &
+  "${get[@]}" --output "$1/pebble-root.pem" "https://$SUBNET.254:14001/roots/0"
 }

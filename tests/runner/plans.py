@@ -115,6 +115,7 @@ TEST_ALL = [
         ]
     ),
     Stage("packages", "packages and images on minimal Debian machines", "make dist-test", 10, ("lto",)),
+    Stage("home", "setup for each case, and a phone that joins", "make dist-test ONLY=home", 10, ("lto",)),
     Stage("cargo-install", "cargo install --git of both programs", "make install-test ONLY=cargo", 50, after=("packages",)),
 ]
 
@@ -125,7 +126,7 @@ USED_ONLY_BY = {
     **{f"{page}.md": "install packages" for page in ["ARCHITECTURE", "CHANGELOG", "CONTRIBUTING", "README", "SECURITY"]},
     "bench/": "unit",
     "docs/": "install packages",
-    "docs/guide/install.md": "install packages cargo-install",
+    "docs/guide/install.md": "install packages home cargo-install",
     "docs/operating/": "install packages store unit",
     "docs/reference/sql": "install packages sqldiff",
     "peer/desktop/": "desktop packages audit",
@@ -142,7 +143,7 @@ USED_ONLY_BY = {
     "tests/clients/": "clients unit",
     "tests/compat/": "unit",
     "tests/desktop/": "desktop packages",
-    "tests/dist/": "install packages cargo-install",
+    "tests/dist/": "install packages home cargo-install",
     "tests/e2e/": "demo store nat interop clients unit storm kills",
     "tests/e2e/tests/": "store unit",
     "tests/fuzz/": "unit",

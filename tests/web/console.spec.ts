@@ -5,6 +5,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Page } from "@playwright/test";
 import { Node, Program } from "./programs";
+import { createPool, signUp } from "./steps";
+import { serve } from "./tabs";
 import { expect, inspect, shot, test } from "./world";
 
 const addressOf = (node: Node) => node.says(/console +(http\S+) /);
@@ -36,6 +38,7 @@ test("an operator grows a cluster, frees a lock, and sees it through the loss of
   await expect(page.getByRole("alert")).toHaveText("The role or the password is wrong.");
   await inspect(page, "login");
   await logIn(page, "root", passwordOf(nodes[0]));
+  await go(page, "Cluster");
   await expect(rows(page, "Members", "n1")).toContainText("leader");
   expect(await page.context().cookies()).toEqual([]);
 
@@ -132,7 +135,8 @@ test("a node without SQL clients shows its addresses, its own work and its table
   const page = await world.visit(await addressOf(node));
   await logIn(page, "root", passwordOf(node));
   await expect(page.getByRole("group", { name: "Address for the program" })).toContainText(await node.address());
-  await expect(page.getByText("neither a STUN nor a TURN server")).toBeVisible();
+  await expect(page.getByText("Off, and without STUN")).toBeVisible();
+  await go(page, "Cluster");
   await expect(rows(page, "Members", "n1")).toContainText(/[\d.]+ %of \d+ %[\d.,]+\s\w+of /);
   for (const name of [/^Statements a second.*of the node from/, /^Statement latency.*mean from/, /^CPU/, /^Memory/])
     await expect(page.getByRole("img", { name })).toBeVisible();
@@ -150,6 +154,31 @@ test("a node without SQL clients shows its addresses, its own work and its table
   await expect(rows(page, "Tables", "accounts").first()).toContainText(/[1-9]/);
   await page.getByLabel("Filter").fill("");
   await inspect(page, "tables");
+});
+
+test("a one-time link opens the first page, where the operator sets the policy and invites", async ({ world }) => {
+  await serve(world);
+  const link = await new Program("rockpool-node", ["console", "--data", world.node().data]).says(/(http\S+)\n/);
+  const page = await world.visit(link);
+  for (const text of ["no phone can join", "phones need one", "None is scheduled", "Anybody who can reach"])
+    await expect(page.getByText(text)).toBeVisible();
+  await expect(page.getByRole("group", { name: "Command to change the backup" })).toContainText(world.node().data);
+  expect(page.url()).not.toContain("login");
+  await expect((await world.visit(link)).getByRole("alert")).toContainText("This link is used");
+
+  await press(page, "invited");
+  await expect(page.getByText("People need an invite")).toBeVisible();
+  await press(page, "Change relay_bytes");
+  await page.getByLabel("What an account may send").fill("2048 MB");
+  await press(page, "Save");
+  await expect(rows(page, "Policy", "What an account may send")).toContainText("2GB");
+  await inspect(page, "home");
+  await press(page, "Invite somebody");
+  const invite = await page.getByRole("group", { name: "The invite" }).getByRole("code").innerText();
+  await inspect(page, "invite");
+  const tab = await world.visit(invite);
+  await signUp(tab, "ann");
+  await createPool(tab);
 });
 
 test("a role that is no superuser sees its own, until its password changes @firefox", async ({ world }) => {

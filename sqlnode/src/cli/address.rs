@@ -7,7 +7,7 @@ use rockpool_database::address::{is_loopback, split_port};
 
 use super::folder::KnownNodes;
 use super::start::conninfo_quote;
-use super::{data_folder, print_stdout};
+use super::{block_on, data_folder, print_stdout};
 
 pub(super) fn command(data: Arg) -> Command {
     let sql = Arg::new("sql").long("sql").action(ArgAction::SetTrue);
@@ -21,11 +21,11 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let folder = data_folder(matches);
     let nodes = KnownNodes::read(&folder)?;
     if !matches.get_flag("sql") {
-        return print_stdout(&format!(
-            "rockpool://{}/#{}\n",
-            nodes.own_addresses().grpc,
-            Authority::read(&folder)?.fingerprint()
-        ));
+        let address = match block_on(super::hosting::overview(&nodes)) {
+            Ok(overview) => overview.device_address,
+            Err(_) => format!("rockpool://{}/#{}", nodes.own_addresses().grpc, Authority::read(&folder)?.fingerprint()),
+        };
+        return print_stdout(&format!("{address}\n"));
     }
     let folder = std::path::absolute(&folder).map_err(StartError::io("look at", &folder))?;
     let file = |name: &str| conninfo_quote(&folder.join(name).display().to_string());

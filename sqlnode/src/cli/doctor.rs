@@ -4,7 +4,9 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use rockpool_admin::doctor::{Finding, Level, check_certificates, check_host, check_ice_servers, check_members};
+use rockpool_admin::doctor::{
+    Finding, Level, check_access, check_certificates, check_host, check_ice_servers, check_members,
+};
 use rockpool_cluster::config::{NodeConfig, Sources, StartConfig};
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::is_stateless;
@@ -33,12 +35,12 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let mut findings = check_host(&config);
     findings.extend(check_certificates(&config, nodes.tls(), own, now_s));
     findings.extend(block_on(async {
-        let members = nodes.members();
+        let (members, overview) = (nodes.members(), super::hosting::overview(&nodes).await.ok());
         let (members, ice) = tokio::join!(
             check_members(&members, nodes.tls(), is_stateless(&config.data)),
-            check_ice_servers(&config, own, now_s * 1_000_000)
+            check_ice_servers(&config, overview.as_ref(), now_s * 1_000_000)
         );
-        Ok([members, ice].concat())
+        Ok([members, ice, overview.as_ref().map(check_access).unwrap_or_default()].concat())
     })?);
     findings.sort_by_key(|finding| finding.check);
     findings.dedup_by(|next, first| next.detail == first.detail);

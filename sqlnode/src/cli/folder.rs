@@ -3,10 +3,12 @@
 use std::path::Path;
 
 use rockpool_cluster::cluster::{Addresses, NodeClient, not_a_member_message, read_members};
-use rockpool_cluster::error::StartError;
+use rockpool_cluster::error::{ConfigError, StartError};
 use rockpool_cluster::identity::{Keyring, NodeTls, check_not_writable_by_others, read_identity};
 use rockpool_database::address::host_of;
 use rockpool_proto::NodeId;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 /// Addresses and TLS credentials for calling a data folder's node and the other members that it last knew.
 pub(super) struct KnownNodes {
@@ -63,6 +65,22 @@ impl KnownNodes {
             tls = Keyring::read(folder)?.issue(node, &host_of(&own.grpc))?;
         }
         Ok(KnownNodes { own, others, tls })
+    }
+
+    /// Calls this folder's node, and no other.
+    pub(super) async fn call_own_node<T>(
+        &self,
+        call: impl AsyncFnOnce(Channel) -> Result<T, Status>,
+    ) -> Result<T, StartError> {
+        let node = self.local_node_client()?;
+        call(node.clone().into_channel()).await.map_err(|status| match node.to_operator_error(&status) {
+            _ if status.code() == Code::Unimplemented => {
+                StartError::Refused("the node runs an earlier release; restart it with this one".to_owned())
+            }
+            _ if status.code() == Code::InvalidArgument => ConfigError::Combination(status.message().to_owned()).into(),
+            StartError::Unreachable(why) => StartError::Unreachable(format!("{why}; start this folder's node first")),
+            other => other,
+        })
     }
 
     /// Calls this folder's node, then the other known members, until one answers.

@@ -18,6 +18,7 @@ mod changes;
 mod doctor;
 mod example_config;
 mod folder;
+mod hosting;
 mod join_folder;
 mod manual;
 mod migrate;
@@ -25,6 +26,7 @@ mod ready;
 mod recover;
 mod remove;
 mod scrub;
+mod setup;
 mod start;
 mod status;
 mod token;
@@ -43,6 +45,7 @@ const ABOUT: &str =
 
 const AFTER_HELP: &str = "\
 First steps:
+  sudo rockpool-node setup                                  a server that phones can join
   rockpool-node start                                       a cluster of one node, in ./rockpool-data
   rockpool-node token --data ./rockpool-data                print a join token for one more node
   rockpool-node start --data ./two --grpc 127.0.0.1:7401 --pg 127.0.0.1:7433 --http 127.0.0.1:7481 \\
@@ -85,6 +88,10 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
     };
     let result = match matches.subcommand() {
         Some(("start", matches)) => start::run(matches),
+        Some(("setup", matches)) => setup::run(matches),
+        Some(("policy", matches)) => hosting::policy(matches),
+        Some(("invite", matches)) => hosting::invite(matches),
+        Some(("console", matches)) => hosting::console(matches),
         Some(("accounts", matches)) => administration::run(administration::Kind::Account, matches),
         Some(("pools", matches)) => administration::run(administration::Kind::Pool, matches),
         Some(("scrub", matches)) => scrub::run(matches),
@@ -156,7 +163,9 @@ fn command() -> Command {
         .after_help(AFTER_HELP)
         .subcommand_required(true)
         .arg_required_else_help(true)
+        .subcommand(setup::command())
         .subcommand(start.args(join_folder::args()))
+        .subcommands(hosting::commands(data()))
         .subcommand(
             Command::new("token").about("Print a single-use token that lets one more node join").arg(data()).arg(
                 Arg::new("ttl")

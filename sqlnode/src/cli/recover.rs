@@ -5,8 +5,8 @@ use rockpool_backup::backup::format_time;
 use rockpool_cluster::error::StartError;
 use rockpool_proto::operations::v1::Empty;
 use rockpool_proto::operations::v1::operations_client::OperationsClient;
+use tonic::Status;
 use tonic::transport::Channel;
-use tonic::{Code, Status};
 
 use super::folder::KnownNodes;
 use super::{block_on, data_folder, print_stdout};
@@ -50,15 +50,5 @@ fn call_own_node<T>(
     call: impl AsyncFnOnce(OperationsClient<Channel>) -> Result<T, Status>,
 ) -> Result<T, StartError> {
     let nodes = KnownNodes::read(&data_folder(matches))?;
-    block_on(async {
-        let node = nodes.local_node_client()?;
-        let reply = call(OperationsClient::new(node.clone().into_channel())).await;
-        reply.map_err(|status| match node.to_operator_error(&status) {
-            _ if status.code() == Code::Unimplemented => {
-                StartError::Refused("the node runs an earlier release; restart it with this one".to_owned())
-            }
-            StartError::Unreachable(why) => StartError::Unreachable(format!("{why}; start this folder's node first")),
-            other => other,
-        })
-    })
+    block_on(nodes.call_own_node(async |channel| call(OperationsClient::new(channel)).await))
 }

@@ -32,7 +32,7 @@ nodectl() { on "$1" rockpool-nodectl "${@:2}"; }
 three_voters() { nodectl "$1" status --json | voters_are 3; }
 prometheus() { on "$SERVICES" curl --silent --fail --max-time 30 "http://127.0.0.1:9090/api/v1/$1" | jq --exit-status "$2"; }
 all_are_scraped() { prometheus targets '[.data.activeTargets[].health] == ["up", "up", "up"]'; }
-device() { HOME=$CLOUD ip netns exec "$1" timeout 120 "$BIN/rockpool" --home "$CLOUD/$1" "${@:2}"; }
+device() { HOME=$CLOUD SSL_CERT_FILE=$CLOUD/pebble-root.pem ip netns exec "$1" timeout 120 "$BIN/rockpool" --home "$CLOUD/$1" "${@:2}"; }
 
 prepare_operator() {
   local checkout=$OPERATOR_ROOT/home/ann/checkout
@@ -56,15 +56,16 @@ prepare_operator() {
   operator "cd checkout; $(page_block Prepare)"
   sed -i "s|^admin_cidr=.*|admin_cidr=$SUBNET.$OPERATOR/32|; s|^alert_url=.*|alert_url=http://$INTERNET_HOST:8000/|" \
     "$OPERATOR_FOLDER/settings.sh"
+  echo "acme=https://$INTERNET_HOST:14000/dir" >>"$OPERATOR_FOLDER/settings.sh"
   follow Prepare 2
 }
 
 create_resources() {
   local heading before
   for heading in "Create the secrets" "Create the network" "Open the ports" "Create the bucket"; do follow "$heading"; done
-  before=$(cat "$OPERATOR_FOLDER"/{ids.sh,ssh-key,turn-secret,backup.key,aws-credentials})
+  before=$(cat "$OPERATOR_FOLDER"/{ids.sh,ssh-key,backup.key,aws-credentials})
   for heading in "Create the secrets" "Create the network" "Create the bucket"; do follow "$heading"; done
-  equal "$(cat "$OPERATOR_FOLDER"/{ids.sh,ssh-key,turn-secret,backup.key,aws-credentials})" "$before"
+  equal "$(cat "$OPERATOR_FOLDER"/{ids.sh,ssh-key,backup.key,aws-credentials})" "$before"
 }
 
 launch_instances() {
@@ -78,28 +79,17 @@ launch_instances() {
   exits 1 "ids.sh has no node4_ip" with_functions 'launch node4'
 }
 
-# Between the first boot and `install_services`, the relay's ports are open and coturn has no secret.
-relay_starts_closed() {
-  eventually on "$SERVICES" timeout 5 turnutils_stunclient "$RELAY_IP"
-  exits 255 "Cannot complete Allocation" on "$SERVICES" timeout 60 turnutils_uclient -y -n 1 "$RELAY_IP"
-}
-
 start_cluster() {
-  prints "rockpool://$SUBNET.101:7400/#" follow "Start the cluster"
+  follow "Start the cluster" | tee "$CLOUD/setup.out"
   eventually three_voters "$NODE3"
   nodectl "$NODE1" psql -c "CREATE TABLE notes (body text PRIMARY KEY)" -c "INSERT INTO notes VALUES ('kept')"
 }
 
-doctor_allocates() {
-  local report
-  report=$(nodectl "$1" doctor) || { echo "$report"; return 1; }
-  echo "$report"
-  [[ $report == *"turn:$RELAY_IP:3478 relays at $RELAY_IP"* && $report == *"transport=tcp relays at $RELAY_IP"* ]]
-}
+relays() { prints "relay is on" nodectl "$1" doctor; }
 
 check_monitoring() {
   follow "Check it"
-  doctor_allocates "$NODE2"
+  relays "$NODE2"
   eventually all_are_scraped
   eventually prometheus rules "[.data.groups[].rules[] | select(.type == \"alerting\" and .health == \"ok\")] | length ==
     $(grep -c -- '- alert:' docs/alerts.yml)"
@@ -135,31 +125,29 @@ check_backups() {
 secrets_are_contained() {
   local n
   {
-    cat "$OPERATOR_FOLDER/turn-secret"
     awk '$1 == "aws_secret_access_key" { print $3 }' "$OPERATOR_FOLDER/aws-credentials"
     grep ^AGE-SECRET-KEY "$OPERATOR_FOLDER/backup.key"
   } >"$CLOUD/secrets"
-  equal "$(grep -c . "$CLOUD/secrets")" 3
+  equal "$(grep -c . "$CLOUD/secrets")" 2
   for n in "$NODE1" "$NODE2" "$SERVICES"; do
     exits 1 "" grep -rlFf "$CLOUD/secrets" "$WORK/host$n"/root/{var/lib/cloud,var/log,home,root}
     on "$n" journalctl --no-pager >"$CLOUD/journal"
     exits 1 "" grep -Ff "$CLOUD/secrets" "$CLOUD/journal"
   done
-  equal "$(on "$NODE1" stat --format='%U:%G %a' /etc/rockpool/{turn-secret,aws-credentials} | uniq)" "root:rockpool 640"
-  equal "$(on "$SERVICES" stat --format='%U:%G %a' /etc/turnserver.conf)" "root:turnserver 640"
+  equal "$(on "$NODE1" stat --format='%U:%G %a' /etc/rockpool/aws-credentials)" "root:rockpool 640"
 }
 
 connects() { timeout 2 bash -c "exec 3<>/dev/tcp/$1/$2"; }
 
 ports_are_filtered() {
-  connects "$SUBNET.101" 7400
-  connects "$RELAY_IP" 3478
+  connects "$SUBNET.101" 443
   # Each of these has a listener, and only the security group is in the way.
   exits 124 "" connects "$SUBNET.101" 22
+  exits 124 "" connects "$SUBNET.101" 7400
   exits 124 "" connects "$SUBNET.101" 7480
   exits 124 "" connects "$RELAY_IP" 22
   equal "$(on "$SERVICES" ss -Hltn | awk '$4 !~ /:22$/ { print $4 }' | LC_ALL=C sort -u | xargs)" \
-    "10.0.1.20:3478 127.0.0.1:9090 127.0.0.1:9093"
+    "127.0.0.1:9090 127.0.0.1:9093"
 }
 
 # Puts a device's namespace behind a router with a symmetric NAT.
@@ -184,14 +172,12 @@ END
 block_udp() { for name in ann bob; do ip netns exec "$name-router" nft add rule ip router firewall meta l4proto udp drop; done; }
 
 first_accounts() {
-  local name password=(--password-file "$CLOUD/password")
+  local password=(--password-file "$CLOUD/password")
   echo "a password for the test" >"$CLOUD/password"
   create_site ann 31
   create_site bob 32
-  for name in ann bob; do device "$name" server add "$(nodectl "$NODE1" address)"; done
-  follow "Create the first account"
-  device ann signup ann "${password[@]}"
-  prints ann follow "Create the first account" 2
+  grep "^https://$SUBNET.101/" "$CLOUD/setup.out" | device ann signup ann "${password[@]}" --invite-file -
+  device bob server add "https://$SUBNET.102"
   exits 4 "need an invite" device bob signup bob "${password[@]}"
   device ann pool create reef
   device ann pool invite reef | device bob signup bob "${password[@]}" --invite-file -
@@ -216,39 +202,11 @@ exchange_file() { # TRANSPORT
 
 exchange_without_udp() {
   block_udp
-  exchange_file TCP
-}
-
-edit_coturn() { # SED_SCRIPT
-  on "$SERVICES" sed -i "$1" /etc/turnserver.conf
-  on "$SERVICES" systemctl restart coturn
-  eventually on "$SERVICES" timeout 5 turnutils_stunclient "$RELAY_IP"
-}
-
-coturn_denied_itself() {
-  on "$SERVICES" journalctl --no-pager "_SYSTEMD_INVOCATION_ID=$(on "$SERVICES" systemctl show -P InvocationID coturn)" |
-    grep 'peer IP 10.0.1.20 denied'
-}
-
-# Both devices need the relay, so each one's peer is coturn's own address.
-wrong_external_ip() { # SED_SCRIPT
-  edit_coturn "$1"
-  trap close_pool EXIT
-  open_pool
-  eventually coturn_denied_itself
-  # Several times as long as a link takes to get a path.
-  sleep 20
-  paths_of ann 'length == 0'
-}
-
-without_external_ip() {
-  wrong_external_ip /^external-ip=/d
-  exits 1 "external-ip=PUBLIC/PRIVATE" nodectl "$NODE1" doctor
+  exchange_file TLS
 }
 
 replace_services() {
-  follow "Replace the relay and monitoring"
-  eventually doctor_allocates "$NODE1"
+  follow "Replace the monitoring"
   eventually all_are_scraped
 }
 
@@ -258,7 +216,7 @@ reboot_everything() {
   for n in "$NODE1" "$NODE2" "$NODE3" "$SERVICES"; do power_on "$n"; done
   with_functions 'wait_for node1; wait_for services'
   eventually three_voters "$NODE1"
-  eventually doctor_allocates "$NODE3"
+  eventually relays "$NODE3"
   eventually all_are_scraped
 }
 
@@ -275,18 +233,21 @@ restore_cluster() {
   address=$(nodectl "$NODE1" address)
   nodectl "$NODE1" psql -c "INSERT INTO notes VALUES ('after the reboot')"
   wait_for_backup
-  prints "$address" follow "Restore the cluster"
+  follow "Restore the cluster"
+  equal "$(nodectl "$NODE1" address)" "$address"
   eventually three_voters "$NODE2"
   equal "$(nodectl "$NODE2" psql -Atc 'SELECT count(*) FROM notes')" 2
   eventually backups_reach 1
   prints "is whole" follow "Check it" 2
   secrets_are_contained
-  exchange_file TCP
+  exchange_file TLS
 }
 
-# The general recipe of docs/operating/turn.md, which adds TLS on port 443.
+# The recipe for coturn in docs/operating/turn.md, behind 1:1 NAT.
 general_recipe() {
   local root=$WORK/host$SERVICES/root
+  openssl rand -hex 32 | tee "$OPERATOR_FOLDER/turn-secret" >"$WORK/host$NODE1/root/etc/rockpool/turn-secret"
+  on "$SERVICES" apt-get install --yes coturn
   code_block turn.md ini TURN 1 |
     sed "s/THE_SECRET/$(<"$OPERATOR_FOLDER/turn-secret")/; s/PUBLIC_ADDRESS/$RELAY_IP/; s/PRIVATE_ADDRESS/10.0.1.20/" \
       >"$root/etc/turnserver.conf"
@@ -294,9 +255,13 @@ general_recipe() {
   install -D -m 644 "$CLOUD/server.key" "$root/etc/coturn/privkey.pem"
   on "$SERVICES" bash -ec "$(code_block turn.md sh TURN 1)"
   # shellcheck disable=SC2016
-  with_functions 'aws ec2 authorize-security-group-ingress --group-id "$services" --protocol tcp --port 443 --cidr 0.0.0.0/0'
+  with_functions 'for rule in tcp/443 tcp/3478 udp/3478; do
+    aws ec2 authorize-security-group-ingress --group-id "$services" --protocol "${rule%/*}" --port "${rule#*/}" --cidr 0.0.0.0/0; done'
   code_block turn.md toml TURN 1 >"$WORK/host$NODE1/root/root/turn.toml"
   eventually prints "turns:turn.example.org:443 relays at $RELAY_IP" nodectl "$NODE1" doctor --config /root/turn.toml
+  on "$SERVICES" sed -i /^external-ip=/d /etc/turnserver.conf
+  on "$SERVICES" systemctl restart coturn
+  eventually exits 1 "external-ip=PUBLIC/PRIVATE" nodectl "$NODE1" doctor --config /root/turn.toml
 }
 
 every_block_ran() { equal "$(sort -u "$CLOUD/blocks" | wc -l)" "$(grep -c '^ *```sh$' docs/operating/ec2.md)"; }
@@ -310,21 +275,18 @@ shut_down_cloud() {
 check "the operator's machine is prepared" prepare_operator
 check "secrets, network, security groups and bucket; repeating a step replaces nothing" create_resources
 check "cloud-init sets up four instances behind 1:1 NAT" launch_instances
-check "coturn relays for nobody until it has the secret" relay_starts_closed
-check "three voters form a cluster at their Elastic IPs" start_cluster
-check "doctor allocates; Prometheus scrapes all and runs the rules; an alert is delivered" check_monitoring
+check "three voters form a cluster, with certificates for their Elastic IPs" start_cluster
+check "Prometheus scrapes all and runs the rules; an alert is delivered" check_monitoring
 check "a scheduled, encrypted backup arrives under the policy, and verifies" check_backups
 check "no secret is in user data or logs, or readable by other users" secrets_are_contained
 check "SSH and metrics are closed to the internet" ports_are_filtered
 check "the first account is created, and the second needs an invite" first_accounts
 check "devices behind symmetric NATs exchange a file through the relay" exchange_file UDP
 check "devices without UDP exchange a file from relay to relay" exchange_without_udp
-check "with only the public address in external-ip, they get no link" wrong_external_ip '/^external-ip=/s|/.*||'
-check "without external-ip they get none either, and doctor says why" without_external_ip
-check "the relay and monitoring are replaced" replace_services
+check "the monitoring is replaced" replace_services
 check "everything returns after a reboot of all instances" reboot_everything
 check "a lost node is replaced" replace_node
 check "the cluster is restored from the bucket, and the devices carry on" restore_cluster
-check "the recipe of the TURN page works too, with TLS" general_recipe
+check "the manual's recipe for coturn works, and doctor misses its external-ip" general_recipe
 check "every block of the page was run" every_block_ran
 check "the machines shut down" shut_down_cloud

@@ -5,6 +5,8 @@ mod report;
 mod restore;
 mod schedule;
 
+pub(super) use schedule::check_destination;
+
 use std::path::PathBuf;
 use std::process::ExitCode;
 

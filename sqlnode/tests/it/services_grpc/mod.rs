@@ -18,6 +18,7 @@ mod mailbox;
 mod malformed_messages;
 mod passkeys;
 mod pictures;
+mod pipes;
 mod pools;
 mod push_recorder;
 mod query_plans;

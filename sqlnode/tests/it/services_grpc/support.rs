@@ -80,6 +80,7 @@ pub(super) struct Cluster {
     pub ice: IceServers,
     /// Sign-up policy of nodes that are started later.
     pub sign_ups: SignUpRule,
+    pub relays: bool,
     /// The limit on all mailboxes, for nodes that are started later.
     pub mailbox_bytes: u64,
     pub pushes: Arc<PushRecorder>,
@@ -104,6 +105,7 @@ impl Cluster {
             clock: Arc::default(),
             ice: IceServers::default(),
             sign_ups: SignUpRule::Open,
+            relays: false,
             mailbox_bytes: u64::MAX,
             pushes: Arc::new(PushRecorder::new()),
             directory: Arc::default(),
@@ -150,6 +152,7 @@ impl Cluster {
         let (ice, sign_ups, mailbox_bytes) = (self.ice.clone(), self.sign_ups, self.mailbox_bytes);
         let mut push = PushSettings::new(Arc::clone(&self.pushes) as _);
         push.more_origins.push(PUSH_ORIGIN.to_owned());
+        let relay = self.relays.then_some(rockpool_metadata::relay::RelaySettings { urls: Vec::new(), udp: None });
         let (ready, started) = oneshot::channel();
         runtime.spawn(async move {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -157,6 +160,9 @@ impl Cluster {
             let rooms = Coordinators::start(database.clone(), Arc::new(nodes), ice);
             let services = Services::open(database.clone(), rooms.clone(), sign_ups, SIGN_UPS_PER_HOUR_MAX);
             let services = services.await.unwrap().with_mailbox_limit(mailbox_bytes);
+            if let Some(settings) = relay {
+                services.start_relay(settings).await.unwrap();
+            }
             let entrances =
                 PasswordlessSettings { passkey_origin: PASSKEY_ORIGIN.parse().ok(), ..PasswordlessSettings::default() };
             let routes = services.with_passwordless(entrances).with_push(push).routes();

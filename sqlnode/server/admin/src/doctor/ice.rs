@@ -4,10 +4,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use futures::future::join_all;
-use rockpool_cluster::config::Config;
+use rockpool_cluster::config::NodeConfig;
 use rockpool_database::address::split_port;
 use rockpool_metadata::ice::{IceServer, IceServers, is_relay};
 use rockpool_proto::DeviceId;
+use rockpool_proto::operations::v1::OverviewReply;
 
 use super::finding::{Finding, Level};
 use super::members::check_name;
@@ -15,19 +16,35 @@ use super::stun_client::{Failure, StunClient, Transport};
 
 const SERVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub async fn check_ice_servers(config: &Config, own_address: &str, now_us: i64) -> Vec<Finding> {
-    let own_host = own_address.rsplit_once(':').map_or(own_address, |(host, _)| host);
-    let built_in = config.stun.filter(|it| it.port() != 0).map(|it| format!("stun:{own_host}:{}", it.port()));
-    let urls: Vec<String> = built_in.into_iter().chain(config.ice_servers.iter().cloned()).collect();
-    let servers = IceServers::new(&urls, config.turn_secret.clone(), Duration::from_secs(600));
+/// Checks the STUN and TURN servers. `running` is the node's own account, if it answers.
+pub async fn check_ice_servers(config: &NodeConfig, running: Option<&OverviewReply>, now_us: i64) -> Vec<Finding> {
+    let urls = &config.ice_servers;
+    let servers = IceServers::new(urls, config.turn_secret.clone(), Duration::from_secs(600));
     let servers = servers.for_device(now_us, DeviceId([0; 16]));
     let checks = servers.iter().flat_map(|server| server.urls.iter().map(move |url| check_server(url, server)));
     let mut findings: Vec<Finding> = join_all(checks).await.into_iter().flatten().collect();
-    if !urls.iter().any(|url| is_relay(url)) {
-        let advice = "Devices behind strict NATs can't reach each other. See the manual's page on STUN and TURN";
+    if let Some(overview) = running.filter(|it| it.ice_servers.first().is_some_and(|url| !urls.contains(url))) {
+        findings.extend(check_own_stun(overview).await);
+    }
+    if running.map_or(config.access.relay, |overview| overview.relays) {
+        findings.push(Finding::ok("turn", "the node's relay is on; `rockpool doctor` on a device tests it".to_owned()));
+    } else if !urls.iter().any(|url| is_relay(url)) {
+        let advice =
+            "Devices behind strict NATs can't reach each other. Run `rockpool-node setup`, or set `relay` to on";
         findings.push(Finding::new("turn", Level::Warning, "no TURN server is configured".to_owned(), advice));
     }
     findings
+}
+
+/// Checks the first server that a node announces, which is its own. A host may be unable to reach its public address.
+pub async fn check_own_stun(overview: &OverviewReply) -> Vec<Finding> {
+    let Some(url) = overview.ice_servers.first().filter(|url| !is_relay(url)) else { return Vec::new() };
+    let server = IceServer { urls: Vec::new(), user: String::new(), credential: String::new(), expires_us: None };
+    let advice = "Open that UDP port. Without it, devices in different networks find no direct path";
+    let soften = |it: Finding| {
+        if it.level == Level::Ok { it } else { Finding::new(it.check, Level::Warning, it.detail, advice) }
+    };
+    check_server(url, &server).await.into_iter().map(soften).collect()
 }
 
 async fn check_server(url: &str, credentials: &IceServer) -> Vec<Finding> {

@@ -1,6 +1,7 @@
 //! Checks a node's host and network for the usual causes of trouble. Each module measures, then judges in a pure
 //! function.
 
+mod access;
 mod certificates;
 mod finding;
 mod host;
@@ -9,8 +10,9 @@ mod members;
 mod safeguards;
 mod stun_client;
 
+pub use access::check_access;
 pub use certificates::check_certificates;
 pub use finding::{Finding, Level};
 pub use host::check_host;
-pub use ice::check_ice_servers;
+pub use ice::{check_ice_servers, check_own_stun};
 pub use members::check_members;

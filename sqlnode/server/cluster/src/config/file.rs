@@ -57,11 +57,6 @@ pub(super) fn read(path: &Path) -> Result<Vec<FileSetting>, ConfigError> {
     Ok(written)
 }
 
-/// Returns the keys and values in a configuration file.
-pub fn settings_in(path: &Path) -> Result<Vec<(&'static str, String)>, ConfigError> {
-    Ok(read(path)?.into_iter().map(|line| (line.setting.key, line.value)).collect())
-}
-
 /// Returns the data folder that a configuration file names, if it names one.
 pub fn data_folder_in(path: &Path) -> Result<Option<PathBuf>, ConfigError> {
     Ok(read(path)?.into_iter().find(|line| line.setting.key == "data").map(|line| line.value.into()))

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use access::AccessConfig;
-pub use file::{data_folder_in, read_text_file, settings_in};
+pub use file::{data_folder_in, read_text_file};
 pub use node::{NodeConfig, NodeSetting};
 pub use remembered::{Sources, StartConfig};
 pub use settings::log_filter;

@@ -121,6 +121,11 @@ impl StartConfig {
         Ok(StartConfig { config, notices, path, stored, next })
     }
 
+    /// Returns the configuration file, which need not exist, and the file of remembered settings.
+    pub fn files(&self) -> (PathBuf, &Path) {
+        (self.next.config.clone().unwrap_or_else(|| self.config.default_file()), &self.path)
+    }
+
     /// Stores the settings for the next start. Call it once the node has started, so that mistakes are not remembered.
     pub fn save(&self) -> Result<(), StartError> {
         if self.stored.as_ref() == Some(&self.next) {

@@ -1,0 +1,208 @@
+//! Tests that the address leads to this node, and names the cause and the remedy if not.
+
+use std::error::Error;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+use http_body_util::{BodyExt as _, Limited};
+use hyper::{Request, StatusCode};
+use hyper_rustls::HttpsConnectorBuilder;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use rockpool_admin::doctor::{Level, check_own_stun};
+use rockpool_backup::backup::usage_error;
+use rockpool_cluster::cluster::describe_anonymously;
+use rockpool_cluster::config::{DEFAULT_WEB_ADDRESS, WebUrl};
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::Fingerprint;
+use rockpool_os::ProxyConnector;
+use rockpool_proto::operations::v1::WebCertificate;
+
+use super::plan::{Case, Plan, Site};
+use crate::cli::folder::KnownNodes;
+use crate::cli::hosting::overview;
+
+const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(180);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const BODY_BYTES_MAX: usize = 4_096;
+const PRIVATE_ENDINGS: [&str; 5] = [".local", ".lan", ".home", ".home.arpa", ".internal"];
+
+/// Refuses an address that cannot work, before anything is changed.
+pub(super) async fn check_name(plan: &Plan) -> Result<(), StartError> {
+    let Some(Site { case, url }) = plan.site.as_ref().filter(|_| !plan.skips_check) else { return Ok(()) };
+    let host = &url.host;
+    if *case == Case::Public && plan.acme.is_none() && is_private(host) {
+        return Err(usage_error(format!(
+            "{host} is not on the internet, so it can get no public certificate. Give the public name or address and \
+             forward its port 443 to this machine, or use --lan"
+        )));
+    }
+    rockpool_os::resolve(&url.address()).await.map(drop).map_err(|error| {
+        StartError::Unreachable(format!(
+            "{host} has no address ({error}). Check its spelling, or add a DNS record for it and try again in some minutes. \
+             Nothing is changed"
+        ))
+    })
+}
+
+fn is_private(host: &str) -> bool {
+    match host.parse() {
+        Ok(IpAddr::V4(ip)) => ip.is_private() || ip.is_link_local() || matches!(ip.octets(), [100, 64..128, ..]),
+        Ok(IpAddr::V6(ip)) => ip.is_unique_local() || ip.is_unicast_link_local(),
+        Err(_) => !host.contains('.') || PRIVATE_ENDINGS.iter().any(|ending| host.ends_with(ending)),
+    }
+}
+
+/// Returns whether the node runs and has its certificate. Otherwise a restart makes it ask for one at once.
+pub(super) async fn is_serving(data: &Path) -> bool {
+    let Ok(nodes) = KnownNodes::read(data) else { return false };
+    overview(&nodes).await.is_ok_and(|it| it.certificate.is_none_or(|certificate| certificate.problem.is_empty()))
+}
+
+/// Checks the running node, and returns warnings.
+pub(super) async fn check_node(plan: &Plan, nodes: &KnownNodes) -> Result<Vec<String>, StartError> {
+    let mut warnings = Vec::new();
+    let Some(Site { case, url }) = &plan.site else { return Ok(warnings) };
+    if *case != Case::Proxy {
+        wait_for_certificate(url, nodes).await?;
+    }
+    if plan.skips_check {
+        return Ok(vec![format!("{url} was not tested.")]);
+    }
+    super::progress(&format!("Testing {url}…"));
+    if *case == Case::Proxy {
+        let checked =
+            tokio::time::timeout(REQUEST_TIMEOUT, check_proxy(url, Fingerprint::of(&nodes.tls().authority))).await;
+        let checked = checked.unwrap_or_else(|_| Err("it does not answer".to_owned()));
+        checked.map_err(|why| {
+            StartError::Unreachable(format!("{url} does not lead to this node: {why}.\n{}", proxy_advice(plan, url)))
+        })?;
+    } else if describe_anonymously(&url.address(), nodes.tls()).await.is_none() {
+        let cause = format!("{url} does not lead to this node from this machine");
+        if *case == Case::Lan {
+            return Err(StartError::Unreachable(format!(
+                "{cause}. Give --lan this machine's own address, and open TCP port {}",
+                url.port
+            )));
+        }
+        warnings.push(format!("{cause}. Some routers allow that only from outside; devices at home then need the name in the router's DNS."));
+    }
+    let stun = check_own_stun(&overview(nodes).await?).await.into_iter().filter(|finding| finding.level != Level::Ok);
+    warnings.extend(stun.map(|it| format!("{}. {}.", it.detail, it.advice.unwrap_or_default())));
+    Ok(warnings)
+}
+
+async fn wait_for_certificate(url: &WebUrl, nodes: &KnownNodes) -> Result<(), StartError> {
+    super::progress("Getting the certificate…");
+    let deadline = Instant::now() + CERTIFICATE_TIMEOUT;
+    loop {
+        let WebCertificate { expires_at_s, problem, source } = overview(nodes).await?.certificate.unwrap_or_default();
+        let problem = match SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().cast_signed() {
+            now_s if expires_at_s > now_s => return Ok(()),
+            _ if source == "files" => {
+                return Err(usage_error(
+                    "the certificate in `web_cert` has expired; renew it, or add --acme letsencrypt",
+                ));
+            }
+            _ if problem.is_empty() && Instant::now() > deadline => "the authority did not answer in time".to_owned(),
+            _ => problem,
+        };
+        if !problem.is_empty() {
+            return Err(StartError::Unreachable(format!(
+                "no certificate for {}: {problem}\n{}",
+                url.host,
+                certificate_remedy(&problem)
+            )));
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+}
+
+/// Chooses the remedy by the error types of RFC 8555, 6.7.
+fn certificate_remedy(problem: &str) -> &'static str {
+    let kind =
+        problem.split_once("acme:error:").and_then(|(_, rest)| rest.split(|it: char| !it.is_alphabetic()).next());
+    match kind {
+        Some("dns") => "The authority finds no address for that name. Add its A or AAAA record at your DNS provider.",
+        Some("connection" | "tls" | "unauthorized" | "incorrectResponse" | "malformed") => {
+            "The authority did not reach this node. Point the name's A and AAAA records here, open TCP port 443 in the \
+             firewall, and forward it in the router. If another web server has that port, use --proxy."
+        }
+        Some("rateLimited") => {
+            "The authority has had too many attempts. Wait as long as it says; --acme letsencrypt-staging has no such wait."
+        }
+        Some("caa" | "rejectedIdentifier" | "unsupportedIdentifier") => {
+            "The authority does not certify that host. Choose another name, or use --lan."
+        }
+        Some("invalidContact" | "unsupportedContact") => "Correct --email.",
+        _ => {
+            "Check that this machine can reach the authority, that its clock is right, and that ca-certificates is installed."
+        }
+    }
+}
+
+async fn check_proxy(url: &WebUrl, fingerprint: Fingerprint) -> Result<(), String> {
+    let tls =
+        HttpsConnectorBuilder::new().with_provider_and_platform_verifier(rustls::crypto::ring::default_provider());
+    let tls = tls.map_err(|error| format!("this machine trusts no certificate ({error}); install ca-certificates"))?;
+    let client = Client::builder(TokioExecutor::new())
+        .build(tls.https_only().enable_http1().wrap_connector(ProxyConnector(CONNECT_TIMEOUT)));
+    let get = async |path: &str, headers: &[(&str, &str)]| {
+        let request = Request::get(format!("{url}{path}")).header("origin", url.to_string().trim_end_matches('/'));
+        let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        client.request(request.body(String::new()).map_err(|error| error.to_string())?).await.map_err(|error| {
+            std::iter::successors(Some(&error as &dyn Error), |&error| error.source())
+                .last()
+                .map(ToString::to_string)
+                .unwrap_or_default()
+        })
+    };
+    let (head, body) = get("cluster.json", &[]).await?.into_parts();
+    let body = Limited::new(body, BODY_BYTES_MAX).collect().await.unwrap_or_default().to_bytes();
+    let body = String::from_utf8_lossy(&body);
+    if !body.contains(&fingerprint.to_string()) {
+        return Err(match head.status {
+            StatusCode::OK => "another site answers".to_owned(),
+            StatusCode::MISDIRECTED_REQUEST => "the proxy does not pass the Host header on".to_owned(),
+            _ if let Some(from) = body.strip_suffix(" is not one of this node's trusted_proxies.") => {
+                format!("the proxy is not trusted; add --trusted-proxies {}", from.escape_default())
+            }
+            status => format!("it answers {status}"),
+        });
+    }
+    let key = ("sec-websocket-key", "AAAAAAAAAAAAAAAAAAAAAA==");
+    match get("tunnel", &[("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), key])
+        .await?
+        .status()
+    {
+        StatusCode::SWITCHING_PROTOCOLS => Ok(()),
+        status => Err(format!("the proxy does not pass WebSockets on ({status})")),
+    }
+}
+
+fn proxy_advice(plan: &Plan, url: &WebUrl) -> String {
+    let node = match plan.listen.unwrap_or(DEFAULT_WEB_ADDRESS) {
+        any if any.ip().is_unspecified() => format!("THIS_HOST:{}", any.port()),
+        address => address.to_string(),
+    };
+    let site = url.address();
+    format!(
+        "\nWith Caddy, add this to the Caddyfile:\n
+    {site} {{
+        reverse_proxy {node}
+    }}\n
+With nginx, add this to the site's server block:\n
+    location / {{
+        proxy_pass http://{node};
+        proxy_http_version 1.1;
+        proxy_set_header Host $host;
+        proxy_set_header Upgrade $http_upgrade;
+        proxy_set_header Connection $http_connection;
+        proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+        client_max_body_size 8m;
+    }}\n
+Then run setup again. If the proxy works from outside only, add --skip-check."
+    )
+}

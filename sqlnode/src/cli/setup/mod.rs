@@ -1,0 +1,150 @@
+//! `rockpool-node setup`: from a few answers to a node that a phone can join.
+//!
+//! ```text
+//!   questions ──> plan ──> config_file ──> service ──> checks ──┬──> backups ──> summary
+//!                                                               └──> a failure puts the earlier settings back
+//! ```
+
+mod backups;
+mod checks;
+mod config_file;
+mod plan;
+mod questions;
+mod service;
+mod summary;
+
+use std::io::Write;
+
+use clap::ArgMatches;
+use config_file::ConfigFile;
+use plan::{Machine, Plan};
+pub(super) use questions::command;
+use rockpool_cluster::config::NodeConfig;
+use rockpool_cluster::error::StartError;
+use rockpool_cluster::identity::read_identity;
+use rockpool_proto::operations::v1::Empty;
+use rockpool_proto::operations::v1::hosting_client::HostingClient;
+pub(super) use service::SERVICE_DATA;
+use service::Service;
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::folder::KnownNodes;
+use super::{block_on, hosting, print_stdout};
+
+pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
+    let mut service = Service::find(matches.get_one("folder"))?;
+    let (mut file, current) = ConfigFile::open(&service)?;
+    let is_new = read_identity(service.data())?.is_none();
+    let machine = Machine::examine(service.may_bind_low_ports());
+    let plan = questions::make_plan(matches, &current, &machine, is_new)?;
+    block_on(async {
+        checks::check_name(&plan).await?;
+        let (was_running, backup_to) = (service.is_running(), backups::prepare(&plan, &mut service)?);
+        let applied = tokio::select! {
+            biased;
+            () = interrupted() => Err(StartError::Unfinished("interrupted".to_owned())),
+            applied = apply(&plan, &current, &machine, &mut file, &mut service) => applied,
+        };
+        let (nodes, mut warnings) = match applied {
+            Ok(applied) => applied,
+            Err(error) => {
+                // The other members count on a node that has joined, so it must go on.
+                let has_joined = is_new && plan.join.is_some() && read_identity(service.data())?.is_some();
+                match has_joined {
+                    true => {
+                        service.enable().map(|()| progress("This node has joined. Run setup again, without --join."))?
+                    }
+                    false => roll_back(&file, &mut service, was_running).await?,
+                }
+                return Err(error);
+            }
+        };
+        service.enable()?;
+        let backups = backups::schedule(&plan, backup_to, &service, &nodes).await;
+        let backups_line = backups.as_deref().unwrap_or("FAILED: see below");
+        warnings.extend(service.warning());
+        print_stdout(&summary::text(&plan, &service, &nodes, backups_line, &warnings).await?)?;
+        backups.map(drop)
+    })
+}
+
+/// Starts the node with the plan's settings, and checks it. Returns it with the checks' warnings.
+async fn apply(
+    plan: &Plan,
+    current: &NodeConfig,
+    machine: &Machine,
+    file: &mut ConfigFile,
+    service: &mut Service,
+) -> Result<(KnownNodes, Vec<String>), StartError> {
+    let has_changed = file.change(&plan.settings(current, machine))?;
+    if has_changed || service.needs_restart() || !checks::is_serving(service.data()).await {
+        progress("Starting the node…");
+        service.restart(plan.join.as_ref()).await?;
+    }
+    let nodes = KnownNodes::read(service.data())?;
+    if plan.join.is_none() {
+        set_policy(&nodes, ("sign_ups", "invited"), "open").await?;
+    } else if plan.relay.is_none()
+        && cluster_relays(&nodes).await?
+        && file.change(&[("relay", Some("on".to_owned()))])?
+    {
+        service.restart(None).await?;
+    }
+    let warnings = checks::check_node(plan, &nodes).await?;
+    if let Some(contact) = plan.push_contact() {
+        set_policy(&nodes, ("push_contact", &contact), "").await?;
+    }
+    Ok((nodes, warnings))
+}
+
+/// Changes an entry of the policy, unless the operator has chosen a value or it differs from `untouched`.
+async fn set_policy(nodes: &KnownNodes, change: (&str, &str), untouched: &str) -> Result<(), StartError> {
+    if hosting::change_policy(nodes, &[])
+        .await?
+        .iter()
+        .any(|it| it.name == change.0 && it.is_default && it.value == untouched)
+    {
+        hosting::change_policy(nodes, &[change]).await?;
+    }
+    Ok(())
+}
+
+async fn cluster_relays(nodes: &KnownNodes) -> Result<bool, StartError> {
+    for (_, node) in nodes.clients()? {
+        if HostingClient::new(node.into_channel()).overview(Empty {}).await.is_ok_and(|it| it.get_ref().relays) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+async fn roll_back(file: &ConfigFile, service: &mut Service, was_running: bool) -> Result<(), StartError> {
+    // The node goes first, since it stores its settings while it starts.
+    if service.was_restarted() {
+        service.stop().await?;
+    }
+    file.restore()?;
+    if was_running && service.was_restarted() {
+        progress("Setup failed. Starting the node with its earlier settings…");
+        if let Err(error) = service.restart(None).await {
+            progress(&format!("That failed too: {error}"));
+        }
+    } else {
+        progress("Setup failed, and the settings are as they were.");
+    }
+    Ok(())
+}
+
+async fn interrupted() {
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
+    let mut signals = Vec::from_iter(kinds.into_iter().filter_map(|kind| signal(kind).ok()));
+    std::future::poll_fn(|cx| match signals.iter_mut().any(|signal| signal.poll_recv(cx).is_ready()) {
+        true => std::task::Poll::Ready(()),
+        false => std::task::Poll::Pending,
+    })
+    .await
+}
+
+fn progress(text: &str) {
+    let _ = writeln!(std::io::stderr(), "{text}");
+}

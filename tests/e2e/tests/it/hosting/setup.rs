@@ -1,0 +1,51 @@
+use std::fs;
+use std::net::TcpListener;
+
+use anyhow::Result;
+use rockpool_e2e::Node;
+use rockpool_e2e::node::http_get;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{assert_fails, run, sign_up_by, start};
+
+/// Stops the node that `setup` has left in the background.
+struct Stopper<'a>(&'a Node);
+
+impl Drop for Stopper<'_> {
+    fn drop(&mut self) {
+        process_of(self.0).map(|process| kill_process(process, Signal::KILL));
+    }
+}
+
+fn process_of(node: &Node) -> Option<Pid> {
+    Pid::from_raw(fs::read_to_string(node.data.join("LOCK")).ok()?.trim().parse().ok()?)
+}
+
+#[test]
+fn setup_takes_over_a_node_and_a_failed_change_leaves_it_working() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (folder, node) = (folder.path(), start(&folder.path().join("node"), &["--stun", "off", "--relay", "off"])?);
+    let _stopper = Stopper(&node);
+    assert!(!fs::read_to_string(&node.log)?.contains("tables were changed"), "a first start lists no migrations");
+    assert_fails(run(&node, &["setup", "--lan", &node.web]), "add --relay on or --relay off");
+    assert_fails(run(&node, &["setup", "--public", "10.0.0.1", "--relay", "on", "--agree-terms"]), "use --lan");
+
+    let printed = run(&node, &["setup", "--lan", &node.web, "--listen", &node.web, "--relay", "on"])?;
+    for line in ["relay        on", "sign-ups     invited", "backups      to ", "#login=", "█"] {
+        assert!(printed.contains(line), "{line}: {printed}");
+    }
+    assert!(http_get(&node.web, "/")?.1.contains("Download the certificate"));
+    let ann = sign_up_by(folder, "ann", &printed)?;
+    assert_eq!(ann.must(&["server", "show"])?["addresses"], serde_json::json!([node.web]));
+
+    let (process, settings) = (process_of(&node), fs::read(node.data.join("rockpool.toml"))?);
+    run(&node, &["policy", "sign_ups=open"])?;
+    assert!(run(&node, &["setup"])?.contains("sign-ups     open"));
+    assert_eq!(process_of(&node), process);
+
+    let taken = TcpListener::bind("127.0.0.1:0")?;
+    assert_fails(run(&node, &["setup", "--listen", &taken.local_addr()?.to_string()]), "in use");
+    assert_fails(run(&node, &["setup", "--trusted-proxies", "nginx"]), "IP addresses or networks");
+    assert_eq!(fs::read(node.data.join("rockpool.toml"))?, settings);
+    ann.must(&["whoami"]).map(drop)
+}
