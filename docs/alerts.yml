@@ -156,7 +156,11 @@ groups:
           description: "Find it in pg_prepared_xacts, and commit it or roll it back."
 
       - alert: RockpoolWebCertificateEnds
-        expr: rockpool_web_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        # A certificate for an IP address never has a week left, so it counts only in its last 36 hours.
+        expr: >
+          rockpool_web_certificate_expiry_timestamp_seconds - time() < 36 * 3600
+          or (rockpool_web_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+            and max_over_time((rockpool_web_certificate_expiry_timestamp_seconds - time())[7d:1h]) > 7 * 86400)
         for: 1h
         labels: { severity: warning }
         annotations:

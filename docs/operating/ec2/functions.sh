@@ -49,11 +49,11 @@ create_interface() { # HOST SUBNET GROUP PRIVATE_IP
 
 # Starts an instance of the newest Debian 12 on the host's interface. The owner is Debian's account.
 launch() { # HOST
-  local role=${1%[0-9]} ip image volume=VolumeSize=$volume_gib,VolumeType=gp3,Encrypted=true,DeleteOnTermination=false
-  ip=$(saved "$1_ip") &&
+  local role=${1%[0-9]} image volume=VolumeSize=$volume_gib,VolumeType=gp3,Encrypted=true,DeleteOnTermination=false
+  saved "$1_ip" >/dev/null &&
     image=$(aws ec2 describe-images --owners 136693071363 --filters 'Name=name,Values=debian-12-amd64-*' \
       --query 'sort_by(Images, &CreationDate)[-1].ImageId') &&
-    sed "s/@HOST@/$1/g; s/@PUBLIC_IP@/$ip/g; s/@RELAY_IP@/$services_ip/g" "$role.yaml" >"$1.user-data" &&
+    sed "s/@HOST@/$1/g" "$role.yaml" >"$1.user-data" &&
     save "$1_instance" aws ec2 run-instances --image-id "$image" --instance-type "$(saved "${role}_type")" --key-name rockpool \
       --network-interfaces "DeviceIndex=0,NetworkInterfaceId=$(saved "$1_interface")" --user-data "file://$1.user-data" \
       --block-device-mappings "DeviceName=/dev/xvda,Ebs={$volume}" \
@@ -93,42 +93,28 @@ install_node() { # HOST
   wait_for "$1" &&
     on "$1" 'cat >rockpool-node.deb' <rockpool-node.deb &&
     on "$1" sudo apt-get install --yes -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confold ./rockpool-node.deb &&
-    put "$1" rockpool /etc/rockpool/turn-secret <turn-secret &&
+    put "$1" rockpool /etc/rockpool/backup.key.pub <backup.key.pub &&
     put "$1" rockpool /etc/rockpool/aws-credentials <aws-credentials
+}
+
+# Runs setup. Devices reach a node at its public address, and the other nodes at its private one.
+set_up() { # HOST OPTION...
+  local ip
+  ip=$(saved "$1_ip") || return
+  on "$1" sudo rockpool-node setup --public "$ip" --advertise "10.0.${1#node}.10" --acme "$acme" --agree-terms "${@:2}"
 }
 
 # Passes a new single-use token from a member to a new node.
 join_node() { # HOST MEMBER
-  local ip
-  ip=$(saved "$2_ip") || return
-  on "$2" sudo rockpool-nodectl token | on "$1" sudo rockpool-nodectl join "$ip:7400"
+  on "$2" sudo rockpool-nodectl token | set_up "$1" --join "10.0.${2#node}.10"
 }
 
-# Gives the instance `services` the TURN secret, the alert rules and the webhook. It can be repeated to change them.
+# Gives the instance `services` the alert rules and the webhook. It can be repeated to change them.
 install_services() {
-  [ -s turn-secret ] || { echo "The file turn-secret is missing or empty." >&2; return 1; }
   wait_for services &&
-    on services "sudo chown root:turnserver /etc/turnserver.conf && sudo chmod 640 /etc/turnserver.conf &&
-      sudo sed -i /^static-auth-secret=/d /etc/turnserver.conf && sudo tee -a /etc/turnserver.conf >/dev/null" \
-      <<<"static-auth-secret=$(<turn-secret)" &&
     put services prometheus /etc/prometheus/rules/rockpool.yml <alerts.yml &&
     put services prometheus /etc/prometheus/alertmanager.yml \
       <<<"{route: {receiver: operator, group_by: [alertname]},
            receivers: [{name: operator, webhook_configs: [{url: '$alert_url'}]}]}" &&
-    on services sudo systemctl restart coturn prometheus prometheus-alertmanager
-}
-
-# Changes a setting on one node after another. On a member, `init` only waits until it is ready.
-configure_nodes() { # NAME VALUE
-  local host file=/etc/rockpool/rockpool.toml
-  [[ $# -eq 2 && $1 =~ ^[a-z_]+$ ]] || { echo "Usage: configure_nodes NAME VALUE" >&2; return 2; }
-  for host in node1 node2 node3; do
-    on "$host" "sudo test -e /var/lib/rockpool/identity.toml && sudo sed -i '/^$1 =/d' $file && sudo tee -a $file &&
-      sudo systemctl restart rockpool-node && sudo rockpool-nodectl init" <<<"$1 = '$2'" ||
-      { echo "configure_nodes: stopped at $host. Correct $file there." >&2; return 1; }
-  done
-}
-
-schedule_backups() {
-  on node1 sudo rockpool-nodectl backup schedule --to "s3://$bucket/rockpool" --encrypt-to "$(grep ^age1 backup.key.pub)"
+    on services sudo systemctl restart prometheus prometheus-alertmanager
 }

@@ -9,13 +9,7 @@ packages: [ca-certificates, postgresql-client]
 write_files:
   - path: /etc/rockpool/rockpool.toml
     content: |
-      grpc = "0.0.0.0:7400"
-      advertise = "@PUBLIC_IP@"
       http = "0.0.0.0:7480"
-      sign_ups = "invited"
-      stun = "0.0.0.0:3478"
-      ice_servers = "stun:@RELAY_IP@:3478 turn:@RELAY_IP@:3478 turn:@RELAY_IP@:3478?transport=tcp"
-      turn_secret_file = "/etc/rockpool/turn-secret"
 
   # The unit hides home folders, and with them ~/.aws.
   - path: /etc/systemd/system/rockpool-node.service.d/backups.conf

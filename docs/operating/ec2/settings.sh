@@ -11,3 +11,5 @@ alert_url=https://alerts.example.org/hook
 node_type=t3.medium
 services_type=t3.small
 volume_gib=40
+# letsencrypt-staging suits a trial: its limits are higher, but browsers do not trust it.
+acme=letsencrypt
