@@ -37,6 +37,8 @@ impl Features {
     pub(crate) const RECEIPTS: Features = Features(1 << 9);
     /// The device reads `Reach` frames, and forwards entries around missing links.
     pub(crate) const DETOURS: Features = Features(1 << 13);
+    /// The device keeps its path during an ICE restart, and takes the restart's signals over the link itself.
+    pub(crate) const RESTARTS_OVER_LINK: Features = Features(1 << 16);
     /// The features that this build supports.
     pub(crate) const SUPPORTED: Features = Features(
         Features::ROUTED_PACKETS.0
@@ -45,6 +47,7 @@ impl Features {
             | Features::EXTRA_CONNECTIONS.0
             | Features::SHARED_RANGES.0
             | Features::RECEIPTS.0
+            | Features::RESTARTS_OVER_LINK.0
             | Features::DETOURS.0
             | Features::FILE_DETAILS.0,
     );

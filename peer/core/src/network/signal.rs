@@ -102,6 +102,11 @@ pub enum SignalError {
 }
 
 impl Signal {
+    /// Returns whether this signal, between linked devices, asks for an ICE restart or is part of one.
+    pub(crate) fn is_for_restart(&self) -> bool {
+        self.round > 0 || self.kind == SignalKind::OfferRequest
+    }
+
     /// Signs and encodes the signal.
     pub fn seal(&self, keys: &DeviceKeys) -> Bytes {
         Bytes::from(self.seal_to_wire(keys).encode_to_vec())

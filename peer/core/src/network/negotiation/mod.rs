@@ -22,6 +22,8 @@
 //!   asks for an ICE restart.
 //! * Bulk is set up once Control is ready, with signals sent over Control, and closes with it. So both are
 //!   re-established after a crash.
+//! * A restart of Control is also signalled over Control, whose old path may still work. So it needs no cluster, and
+//!   its signals may arrive twice.
 //! * Candidates that arrive before their description are buffered. Their number is capped, and implausible ones are
 //!   dropped.
 
@@ -37,6 +39,7 @@ pub use self::command::{ChannelId, ConnectionId, LinkCommand};
 use self::session::{Session, State};
 use crate::common::time::{Now, Time};
 use crate::network::candidate::{CANDIDATES_MAX, filter_candidates, is_acceptable_candidate};
+use crate::network::capabilities::Features;
 use crate::network::overlay::{Role, WantedLink};
 use crate::network::signal::{Candidate, Fingerprint, Purpose, Signal, SignalKind, fingerprint_of_sdp};
 
@@ -85,7 +88,7 @@ pub(crate) struct Negotiation {
     sessions: BTreeMap<Key, Session>,
     wanted: BTreeMap<DeviceId, WantedLink>,
     /// Devices whose `Control` channel is ready, and can carry the signals that set up the `Bulk` connection.
-    ready: BTreeSet<DeviceId>,
+    ready: BTreeMap<DeviceId, Features>,
     cluster: bool,
     /// Whether other devices can relay signals.
     relay_available: bool,
@@ -98,7 +101,7 @@ impl Negotiation {
             me,
             sessions: BTreeMap::new(),
             wanted: BTreeMap::new(),
-            ready: BTreeSet::new(),
+            ready: BTreeMap::new(),
             cluster: false,
             relay_available: false,
             actions: VecDeque::new(),
@@ -168,9 +171,14 @@ impl Negotiation {
     }
 
     /// Records that the Control channel to `device` is ready, so Bulk can be set up.
-    pub(crate) fn set_ready(&mut self, now: Now, device: DeviceId) {
-        self.ready.insert(device);
+    pub(crate) fn set_ready(&mut self, now: Now, device: DeviceId, features: Features) {
+        self.ready.insert(device, features);
         self.reconcile(now);
+    }
+
+    /// Returns whether the link to `device` can carry the signals of its own ICE restart.
+    pub(crate) fn restarts_over_link(&self, device: DeviceId) -> bool {
+        self.ready.get(&device).is_some_and(|features| features.contains(Features::RESTARTS_OVER_LINK))
     }
 
     /// Replaces the set of links that the overlay wants.
@@ -197,14 +205,14 @@ impl Negotiation {
     fn can_signal(&self, key: &Key) -> bool {
         match key.1 {
             Purpose::Control => self.cluster || self.relay_available,
-            Purpose::Bulk => self.ready.contains(&key.0),
+            Purpose::Bulk => self.ready.contains_key(&key.0),
         }
     }
 
     fn is_wanted(&self, key: &Key) -> bool {
         match key.1 {
             Purpose::Control => self.wanted.contains_key(&key.0),
-            Purpose::Bulk => self.ready.contains(&key.0),
+            Purpose::Bulk => self.ready.contains_key(&key.0),
         }
     }
 
@@ -212,7 +220,7 @@ impl Negotiation {
     fn reconcile(&mut self, now: Now) {
         let mut keys: Vec<Key> = self.sessions.keys().copied().collect();
         keys.extend(self.wanted.keys().map(|device| (*device, Purpose::Control)));
-        keys.extend(self.ready.iter().map(|device| (*device, Purpose::Bulk)));
+        keys.extend(self.ready.keys().map(|device| (*device, Purpose::Bulk)));
         keys.sort();
         keys.dedup();
         for key in keys {
@@ -279,6 +287,15 @@ impl Negotiation {
         self.command(LinkCommand::CreateOffer { connection, ice_restart: false });
     }
 
+    /// Restarts ICE on a path that may still work. Without the cluster it is tried once over that path, and no deadline
+    /// puts the link at risk.
+    fn restart_early(&mut self, now: Now, key: &Key, session: &mut Session) {
+        self.restart(now, key, session);
+        if key.1 == Purpose::Control && !self.cluster && self.restarts_over_link(key.0) {
+            self.begin_round(key, session);
+        }
+    }
+
     fn restart(&mut self, now: Now, key: &Key, session: &mut Session) {
         // Do not signal an ICE restart of a `Control` connection through relaying devices: they may be unreachable too,
         // and a failed restart closes a link that might have recovered.
@@ -289,6 +306,10 @@ impl Negotiation {
             return;
         }
         session.state = State::Up { restart_at: None, restart_deadline: Some(now.time.after(RESTART_TIMEOUT)) };
+        self.begin_round(key, session);
+    }
+
+    fn begin_round(&mut self, key: &Key, session: &mut Session) {
         self.actions.push_back(Action::Probe(connection_id(key, session)));
         if session.role != Some(Role::Offers) {
             // Only the offering side restarts ICE. Ask it to, in case it has not noticed that the path was lost.
@@ -415,7 +436,7 @@ impl Negotiation {
     pub(crate) fn handle_network_changed(&mut self, now: Now) {
         for key in self.sessions.keys().copied().collect::<Vec<_>>() {
             self.with_session(key, |this, session| match session.state {
-                State::Up { .. } => this.restart(now, &key, session),
+                State::Up { .. } => this.restart_early(now, &key, session),
                 State::Backoff { .. } => session.state = State::Backoff { until: now.time },
                 _ => {}
             });
@@ -580,8 +601,9 @@ impl Negotiation {
         let gone = has_restarted || signal.generation > session.generation;
         match session.state {
             State::Up { restart_deadline, .. } if signal.generation == session.generation => {
-                if restart_deadline.is_none() && session.role == Some(Role::Offers) {
-                    self.restart(now, key, session);
+                let is_answered = signal.round < session.round && session.described;
+                if restart_deadline.is_none() && session.role == Some(Role::Offers) && !is_answered {
+                    self.restart_early(now, key, session);
                 }
             }
             // Either the offer request is stale, or the other side dropped the connection while this device slept.
@@ -598,7 +620,7 @@ impl Negotiation {
                 session.generation = session.generation.max(signal.generation.saturating_sub(1));
             }
             _ => {
-                let known = self.wanted.contains_key(&key.0) || session.is_up() || self.ready.contains(&key.0);
+                let known = self.wanted.contains_key(&key.0) || session.is_up() || self.ready.contains_key(&key.0);
                 self.close(key, session);
                 session.remote_epoch = session.remote_epoch.max(PresenceEpoch(signal.from_epoch));
                 session.generation = session.generation.max(signal.generation.saturating_sub(1));

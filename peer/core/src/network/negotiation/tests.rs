@@ -88,6 +88,7 @@ struct Net {
     /// an ICE restart.
     path: u64,
     offers_made: u64,
+    features: Features,
 }
 
 fn device(n: usize) -> DeviceId {
@@ -123,6 +124,7 @@ impl Net {
             path_up: true,
             path: 0,
             offers_made: 0,
+            features: Features::SUPPORTED,
         }
     }
 
@@ -297,14 +299,14 @@ impl Net {
     }
 
     fn send_signal(&mut self, n: usize, signal: Signal) {
-        if signal.purpose == Purpose::Bulk {
+        let is_bulk = signal.purpose == Purpose::Bulk;
+        if is_bulk || (signal.is_for_restart() && self.ends[n].negotiation.restarts_over_link(signal.to)) {
             let control = self.ends[n].up.iter().find(|connection| connection.purpose == Purpose::Control).copied();
             if let Some(control) = control {
-                self.schedule_event(20_000, ScheduledEvent::OverLink(n, control, signal));
+                self.schedule_event(20_000, ScheduledEvent::OverLink(n, control, signal.clone()));
             }
-            return;
         }
-        if !self.cluster || self.rng.random_bool(self.loss) {
+        if is_bulk || !self.cluster || self.rng.random_bool(self.loss) {
             return;
         }
         // On a lossy network, signals are also reordered by up to a second and sometimes duplicated.
@@ -404,7 +406,11 @@ impl Net {
         let n = match later {
             ScheduledEvent::OverLink(n, control, signal) => {
                 match self.remote_connection(n, control) {
-                    Some(_) => self.schedule_event(0, ScheduledEvent::Signal(1 - n, signal)),
+                    Some(_) => {
+                        let now = self.now_of(1 - n);
+                        self.ends[1 - n].negotiation.handle_signal(now, signal);
+                        self.execute_actions(1 - n);
+                    }
                     None if self.ends[n].up.contains(&control) => {
                         self.schedule_event(200_000, ScheduledEvent::OverLink(n, control, signal));
                     }
@@ -473,7 +479,7 @@ impl Net {
                 };
                 if both(self).is_some() {
                     let now = self.now_of(n);
-                    self.ends[n].negotiation.set_ready(now, device(1 - n));
+                    self.ends[n].negotiation.set_ready(now, device(1 - n), self.features);
                 } else if self.ends[n].up.contains(&connection) {
                     self.schedule_event(50_000, ScheduledEvent::Ready(n, generation));
                 }

@@ -233,6 +233,10 @@ impl Connections {
 
     fn send_signal(&mut self, ctx: &mut ConnectionContext<'_>, signal: Signal) {
         let (to, keys) = (signal.to, &ctx.local.keys);
+        // Either device may have lost the cluster without knowing it yet, and the link may have lost its path.
+        if signal.purpose == Purpose::Control && signal.is_for_restart() && self.negotiation.restarts_over_link(to) {
+            ctx.sender.send(to, Frame::Signal(signal.seal_to_wire(keys)));
+        }
         if signal.purpose == Purpose::Bulk && ctx.sender.links.is_linked(to) {
             ctx.sender.send(to, Frame::Signal(signal.seal_to_wire(keys)));
         } else if self.lan.neighbours().any(|neighbour| neighbour == to) {

@@ -117,7 +117,7 @@ impl Signalling {
     }
 
     /// Like [`Signalling::verify`], for a signal on its sender's own link. Nobody else can replay anything there, so
-    /// signals for Bulk need no presence epochs, which devices that met on the LAN may lack.
+    /// signals for Bulk or a restart need no presence epochs, which devices that met on the LAN may lack.
     pub(super) fn verify_from_link(
         &mut self,
         now: Time,
@@ -125,9 +125,10 @@ impl Signalling {
         from: DeviceId,
         open: impl FnOnce() -> Result<Signal, SignalError>,
     ) -> Option<Result<Signal, SignalError>> {
-        Some(self.open_within_limit(now, from, open)?.and_then(|signal| match signal.purpose {
-            Purpose::Bulk if signal.pool == local.pool && signal.to == local.id => Ok(signal),
-            _ => self.check(local, signal),
+        Some(self.open_within_limit(now, from, open)?.and_then(|signal| {
+            let belongs_here = signal.purpose == Purpose::Bulk || signal.is_for_restart();
+            let is_ours = signal.pool == local.pool && signal.to == local.id;
+            if belongs_here && is_ours { Ok(signal) } else { self.check(local, signal) }
         }))
     }
 

@@ -62,7 +62,7 @@ impl Peer {
             self.presence.invalidate();
             self.outbox.event(Event::LinkUp(device));
             self.reports.link_up(device);
-            self.connections.negotiation.set_ready(self.now, device);
+            self.connections.negotiation.set_ready(self.now, device, agreed.features);
             self.with_ledger(|ledger, ctx, _| ledger.link_up(ctx.now, device));
             self.with_replication(|replication, ctx| replication.link_up(ctx, device, agreed));
             self.with_delivery(|delivery, ctx| delivery.link_up(ctx, device));

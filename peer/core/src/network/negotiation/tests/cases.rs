@@ -79,6 +79,23 @@ fn connections_survive_path_outage_without_cluster() {
     assert_eq!(net.ends.iter().map(|end| end.up.clone()).collect::<Vec<_>>(), before);
 }
 
+/// An earlier release closes its sockets for a restart, and then could not answer.
+#[test]
+fn without_the_cluster_a_link_carries_its_own_restart_if_both_sides_can() {
+    for (changed, features, round) in [(0, Features::SUPPORTED, 1), (1, Features::SUPPORTED, 1), (0, Features(0), 0)] {
+        let mut net = Net { features, ..Net::new(1, 0) };
+        (0..2).for_each(|n| net.start_endpoint(n));
+        net.run_until_linked(5 * SECOND_US);
+        net.stop_cluster();
+        let now = net.now_of(changed);
+        net.ends[changed].negotiation.handle_network_changed(now);
+        net.execute_actions(changed);
+        net.run_for(60 * SECOND_US);
+        let control = &net.ends[0].negotiation.sessions[&(device(1), Purpose::Control)];
+        assert!(net.is_linked() && control.described && control.round == round, "{net:?}");
+    }
+}
+
 /// The WebRTC library may report nothing when a path recovers by itself, so a received message must be enough.
 #[test]
 fn received_message_cancels_pending_ice_restart() {
