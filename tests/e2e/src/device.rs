@@ -32,6 +32,8 @@ pub struct Device {
     pub network: Option<Namespace>,
     /// CA certificates to trust for TURN relays, instead of the system's.
     pub authorities: Option<PathBuf>,
+    /// The value of `HTTPS_PROXY`.
+    pub proxy: Option<String>,
     /// Forces network-sized packets, even to devices on this machine.
     pub standard_packets: bool,
 }
@@ -47,7 +49,15 @@ impl Device {
     /// Creates a device that is not yet configured for any cluster.
     pub fn unconfigured(root: &Path, name: &str) -> Device {
         let (home, name) = (root.join(name), name.to_string());
-        Device { home, name, file_bytes_max: None, network: None, authorities: None, standard_packets: false }
+        Device {
+            home,
+            name,
+            file_bytes_max: None,
+            network: None,
+            authorities: None,
+            proxy: None,
+            standard_packets: false,
+        }
     }
 
     /// Builds a `rockpool --json` command for this device.
@@ -56,6 +66,7 @@ impl Device {
         command.arg("--home").arg(&self.home).arg("--json").args(words);
         let mut command = with_file_size_limit(command, self.file_bytes_max);
         command.envs(self.authorities.iter().map(|file| ("SSL_CERT_FILE", file)));
+        command.envs(self.proxy.iter().map(|url| ("HTTPS_PROXY", url)));
         command.envs(self.standard_packets.then_some(("ROCKPOOL_STANDARD_PACKETS", "1")));
         Ok(match &self.network {
             Some(network) => network.enter(&command),

@@ -3,7 +3,7 @@
 use crate::{Device, OpenPool, files};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Two linked devices that have the same pool open.
 #[derive(Debug)]
@@ -12,6 +12,8 @@ pub struct LinkedPair {
     pub devices: [Device; 2],
     /// The `rockpool open` process of each device.
     pub open: [OpenPool; 2],
+    /// The time from when the guest had opened the pool until both reported the link.
+    pub time_to_link: Duration,
     pool: String,
 }
 
@@ -27,9 +29,11 @@ impl LinkedPair {
             host.must(&["status"]).ok().filter(|status| status["cluster_connected"] == true)
         })?;
         let mut second = guest.open(&pool)?;
+        let opened_at = Instant::now();
         first.wait_linked(&guest.name)?;
         second.wait_linked(&host.name)?;
-        Ok(LinkedPair { devices: [host.clone(), guest.clone()], open: [first, second], pool })
+        let time_to_link = opened_at.elapsed();
+        Ok(LinkedPair { devices: [host.clone(), guest.clone()], open: [first, second], time_to_link, pool })
     }
 
     /// Sends a message in each direction and waits for it. `text` must differ from earlier messages.

@@ -4,7 +4,8 @@
 //! ```text
 //!   machine ---- router ------------ internet ------------ router ---- machine
 //!   192.168.1.2  198.18.1.2     node    203.0.113.1      198.18.2.2   192.168.2.2
-//!                               coturn  203.0.113.2, .3
+//!                               coturn  203.0.113.2 to .4
+//!                               proxy   203.0.113.5
 //! ```
 //!
 //! No packet can leave the lab, and the host's own firewall rules and addresses are not changed.
@@ -14,6 +15,7 @@
 mod link;
 mod linked_pair;
 mod network;
+mod servers;
 mod site;
 
 pub use link::{LinkCounts, LinkModel};
@@ -36,8 +38,14 @@ const NODE_IPV6: &str = "2001:db8::1";
 const TURN_IPV4: &str = "203.0.113.2";
 /// A second address for coturn, which a STUN client needs in order to distinguish the kinds of cone NAT.
 const TURN_SECOND_ADDRESS: &str = "203.0.113.3";
+/// A second coturn, which only redirects to the first.
+const TURN_FRONT_IPV4: &str = "203.0.113.4";
 const TURN_IPV6: &str = "2001:db8::2";
 const TURN_SECRET: &str = "known inside the lab only";
+const PROXY_IPV4: &str = "203.0.113.5";
+const PROXY_PORT: u16 = 8888;
+/// A name for the node that only the proxy can resolve.
+const NODE_NAME: &str = "pools.test";
 
 /// The STUN and TURN servers that the lab provides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +54,12 @@ pub enum Servers {
     NodeAlone,
     /// The node's STUN server, plus coturn over UDP, TCP, TLS and IPv6.
     WithCoturn,
+    /// A coturn that redirects each allocation to another.
+    RedirectingCoturn,
+    /// The node's own relay, over UDP and its web port. Devices reach the cluster through port 443 too.
+    NodeRelay,
+    /// The same, under a name that only the proxy can resolve.
+    NamedNodeRelay,
 }
 
 /// The emulated internet and its servers.
@@ -53,7 +67,9 @@ pub enum Servers {
 pub struct Lab {
     /// The lab's node, unreachable from outside. [`Lab::start_node`] restarts it.
     pub node: Node,
-    coturn: Option<Process>,
+    pub servers: Servers,
+    coturns: Vec<Process>,
+    proxy: Option<Process>,
     internet: Namespace,
     folder: PathBuf,
     sites: u8,
@@ -82,57 +98,24 @@ impl Lab {
         // Packets to unknown addresses are silently dropped, as on the real internet.
         internet.run(&format!(
             "echo 1 >/proc/sys/net/ipv4/ip_forward
-            for address in {NODE_IPV4} {TURN_IPV4} {TURN_SECOND_ADDRESS}; do ip address add $address dev lo; done
+            for address in {NODE_IPV4} {TURN_IPV4} {TURN_SECOND_ADDRESS} {TURN_FRONT_IPV4} {PROXY_IPV4}
+            do ip address add $address dev lo; done
             ip link add nowhere arp off up type veth peer name void; ip link set void up
             ip route add default dev nowhere"
         ))?;
         let node = Node::new(&folder.join("node"))?;
-        let mut lab = Lab { node, coturn: None, internet, folder: folder.canonicalize()?, sites: 0 };
-        if servers == Servers::WithCoturn {
-            lab.coturn = Some(lab.start_coturn()?);
-        }
+        let folder = folder.canonicalize()?;
+        let mut lab = Lab { node, servers, coturns: Vec::new(), proxy: None, internet, folder, sites: 0 };
+        lab.start_servers()?;
         lab.start_node()?;
         Ok(lab)
-    }
-
-    fn start_coturn(&self) -> Result<Process> {
-        let folder = self.folder.display();
-        self.internet.run(&format!(
-            "{}; ip address add {NODE_IPV6} dev lo nodad; ip address add {TURN_IPV6} dev lo nodad
-            cd '{folder}'
-            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout turn.key -out turn.crt \
-                -subj /CN=lab -addext subjectAltName=IP:{TURN_IPV4} -addext basicConstraints=critical,CA:FALSE",
-            site::ENABLE_IPV6_ROUTING_SCRIPT
-        ))?;
-        // coturn 4.7 and later need `rfc5780` to use the second address. Earlier versions ignore the option.
-        let settings = format!(
-            "listening-ip={TURN_IPV4}\nlistening-ip={TURN_SECOND_ADDRESS}\nlistening-ip={TURN_IPV6}\nrelay-ip={TURN_IPV4}\n\
-            tls-listening-port=443\ncert={folder}/turn.crt\npkey={folder}/turn.key\nno-dtls\nno-cli\nrfc5780\n\
-            use-auth-secret\nstatic-auth-secret={TURN_SECRET}\nrealm=lab\nstale-nonce=0\n\
-            userdb={folder}/turn.db\npidfile={folder}/turn.pid\nlog-file=stdout\nverbose\n"
-        );
-        let file = self.folder.join("turnserver.conf");
-        std::fs::write(&file, settings)?;
-        let command = self.internet.enter(Command::new("turnserver").arg("-c").arg(file));
-        let coturn = Process::start("coturn", command, &self.folder.join("coturn.log"), false)?;
-        let listens = || self.internet.run(&format!("ss -Hltn | grep -q {TURN_IPV4}:443")).ok();
-        wait_until("its port", READY_DEADLINE, listens).map_err(|error| coturn.error_with_log(&error.to_string()))?;
-        Ok(coturn)
     }
 
     /// Starts the node as an operator would, and waits until it serves.
     pub fn start_node(&mut self) -> Result<()> {
         let mut command = self.internet.enter(&Command::new(binary("rockpool-node")?));
         command.arg("start").arg("--data").arg(&self.node.data);
-        command.args(["--advertise", NODE_IPV4, "--stun", &format!("{NODE_IPV4}:3478")]);
-        if self.coturn.is_some() {
-            let urls = format!(
-                "turn:{TURN_IPV4}:3478 turn:{TURN_IPV4}:3478?transport=tcp turns:{TURN_IPV4}:443 turn:[{TURN_IPV6}]:3478"
-            );
-            command.args(["--grpc", "[::]:7400", "--ice-servers", &urls]).env("ROCKPOOL_TURN_SECRET", TURN_SECRET);
-        } else {
-            command.args(["--grpc", "0.0.0.0:7400"]);
-        }
+        self.configure_node(&mut command);
         // The node prints its `rockpool://` address each time it becomes ready.
         let printed = || std::fs::read_to_string(&self.node.log).unwrap_or_default().matches("rockpool://").count();
         let before = printed();
@@ -149,12 +132,17 @@ impl Lab {
     pub fn add_user(&mut self, name: &str, router: Router) -> Result<LabUser> {
         let site = self.connect_new_site(self.internet.sibling()?, router)?;
         let mut address = self.node.address()?;
+        if let Some(host) = self.web_host() {
+            let hosts = address["rockpool://".len()..].split(['/', '#', '?']).next().unwrap_or_default();
+            address = address.replace(hosts, &format!("{host}:443"));
+        }
         if router == Router::Ipv6Only {
             address = address.replace(NODE_IPV4, &format!("[{NODE_IPV6}]"));
         }
         let device = Device {
             network: Some(site.machine.clone()),
-            authorities: Some(self.folder.join("turn.crt")),
+            authorities: Some(self.folder.join("lab.crt")),
+            proxy: (router == Router::ProxyOnly).then(|| self.proxy_url()).transpose()?,
             ..Device::unconfigured(&self.folder, name)
         };
         device.must(&["server", "add", &address])?;
@@ -167,6 +155,13 @@ impl Lab {
         site.machine.run("ip link delete eth0")?;
         *site = self.connect_new_site(site.machine.clone(), router)?;
         Ok(())
+    }
+
+    /// Makes a site's router silently drop UDP packets above `mtu`. Offloaded batches are split before they reach it.
+    pub fn add_black_hole(&self, site: &Site, mtu: u32) -> Result<()> {
+        self.internet.run(&format!("for n in $(seq {}); do ip link set site$n gso_max_segs 1; done", self.sites))?;
+        site.machine.run("ip link set eth0 gso_max_segs 1")?;
+        site.drop_packets(&format!("meta l4proto udp meta length > {mtu}"))
     }
 
     fn connect_new_site(&mut self, machine: Namespace, router: Router) -> Result<Site> {

@@ -1,7 +1,8 @@
 //! A site of the NAT lab: one machine behind one router, whose behaviour is emulated with nftables rules.
 
+use super::{PROXY_IPV4, PROXY_PORT};
 use crate::namespace::Namespace;
-use anyhow::Result;
+use anyhow::{Context, Result};
 
 /// The NAT and firewall behaviour of an emulated router.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,6 +23,10 @@ pub enum Router {
     WebOnly,
     /// IPv6 only, without NAT, behind a stateful firewall.
     Ipv6Only,
+    /// Allows only outgoing TCP to port 443.
+    Port443Only,
+    /// Allows only the lab's HTTP proxy, which connects only to port 443.
+    ProxyOnly,
 }
 
 impl Router {
@@ -36,6 +41,8 @@ impl Router {
             Router::UdpBlocked => "udp-blocked",
             Router::WebOnly => "web-only",
             Router::Ipv6Only => "ipv6-only",
+            Router::Port443Only => "443-only",
+            Router::ProxyOnly => "proxy-only",
         }
     }
 
@@ -56,6 +63,8 @@ impl Router {
             Router::AddressRestricted => "oifname wan update @known { ip daddr . udp sport }",
             Router::UdpBlocked => "meta l4proto udp drop",
             Router::WebOnly => "oifname wan tcp dport { 443, 7400 } accept; oifname wan drop",
+            Router::Port443Only => "oifname wan tcp dport 443 accept; oifname wan drop",
+            Router::ProxyOnly => &format!("ip daddr {PROXY_IPV4} tcp dport {PROXY_PORT} accept; oifname wan drop"),
             Router::Ipv6Only => "iifname wan ct state new drop",
             _ => "",
         };
@@ -128,10 +137,23 @@ impl Site {
 
     /// Silently drops all traffic through the router.
     pub fn cut(&self) -> Result<()> {
-        self.router.run("nft 'table inet cut { chain passing { type filter hook forward priority -1; drop; }; }'")
+        self.drop_packets("")
     }
 
-    /// Undoes [`Site::cut`].
+    /// Silently drops the packets that match an nftables expression.
+    pub fn drop_packets(&self, matching: &str) -> Result<()> {
+        let chain = format!("chain passing {{ type filter hook forward priority -1; {matching} drop; }}");
+        self.router.run(&format!("nft 'table inet cut {{ {chain}; }}'"))
+    }
+
+    /// Returns how many UDP datagrams the machine has sent over IPv4.
+    pub fn datagrams_sent(&self) -> Result<u64> {
+        let table = std::fs::read_to_string(format!("/proc/{}/net/snmp", self.machine.id()))?;
+        let counts = table.lines().filter(|line| line.starts_with("Udp:")).nth(1);
+        Ok(counts.and_then(|line| line.split(' ').nth(4)).context("the kernel counts no datagrams")?.parse()?)
+    }
+
+    /// Undoes [`Site::cut`] and [`Site::drop_packets`].
     pub fn heal(&self) -> Result<()> {
         self.router.run("nft delete table inet cut")
     }

@@ -1,39 +1,68 @@
-//! `make nat`: real devices behind emulated routers, with a real coturn. Prints the tables of
+//! `make nat`: real devices behind emulated routers, with the node's relay and with coturn. Prints the tables of
 //! `docs/internals/nat-lab.md`.
 //!
 //! The exit status is 0 only if all checks pass; otherwise the logs are kept.
 
 mod doctor;
+mod hosts;
 mod pairings;
 mod recovery;
 
 use anyhow::{Result, bail};
 use clap::{Parser, ValueEnum};
-use rockpool_e2e::lab::{Lab, Servers};
+use rockpool_e2e::lab::{Lab, Router, Servers};
 use rockpool_e2e::process;
-use std::time::Instant;
+use rustix::process::{Signal, getpid, kill_process};
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::time::{Duration, Instant};
+
+const PART_DEADLINE: Duration = Duration::from_secs(20 * 60);
 
 /// Try Rockpool behind every kind of NAT, in network namespaces of its own.
 #[derive(Parser, Debug)]
 #[command(name = "rockpool-nat")]
 struct Args {
     /// Which parts
-    #[arg(long, value_delimiter = ',', default_value = "matrix,carriers,doctor,recovery")]
+    #[arg(long, value_delimiter = ',', default_value = "matrix,proxy,carriers,redirect,addresses,mtu,doctor,recovery")]
     only: Vec<Part>,
+    /// Use coturn in place of the node's relay, which earlier releases lack
+    #[arg(long)]
+    coturn: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Part {
-    /// Every pairing of six kinds of network, in both roles
+    /// Every pairing of eight kinds of network, in both roles, with the node's relay
     Matrix,
-    /// Relays over UDP, TCP and TLS; IPv6
+    /// A node whose name only the HTTP proxy can resolve
+    Proxy,
+    /// coturn over UDP, TCP and TLS; IPv6
     Carriers,
+    /// A coturn that redirects to another
+    Redirect,
+    /// Hosts with many addresses, and a host that gains one
+    Addresses,
+    /// Paths that carry only small packets
+    Mtu,
     /// Whether the doctor finds the routers and rates that were set up
     Doctor,
     /// Sleep, another network, a restart of the cluster
     Recovery,
     /// Relayed links stay up for 16 minutes, longer than any lifetime that a TURN server grants
     Endurance,
+    /// The same with the node's relay
+    NodeEndurance,
+}
+
+impl Part {
+    fn servers(self) -> Servers {
+        match self {
+            Part::Matrix | Part::Mtu | Part::Recovery | Part::NodeEndurance => Servers::NodeRelay,
+            Part::Proxy => Servers::NamedNodeRelay,
+            Part::Carriers | Part::Addresses | Part::Doctor | Part::Endurance => Servers::WithCoturn,
+            Part::Redirect => Servers::RedirectingCoturn,
+        }
+    }
 }
 
 fn main() -> Result<()> {
@@ -50,14 +79,22 @@ fn main() -> Result<()> {
     let mut failed = Vec::new();
     for part in args.only {
         println!("\n── {part:?}\n");
-        let started = Instant::now();
-        let mut lab = Lab::start(&folder.join(format!("{part:?}")), Servers::WithCoturn)?;
+        let (started, _watchdog) = (Instant::now(), start_watchdog());
+        let servers = match part.servers() {
+            Servers::NodeRelay if args.coturn => Servers::WithCoturn,
+            servers => servers,
+        };
+        let mut lab = Lab::start(&folder.join(format!("{part:?}")), servers)?;
         let outcome = match part {
             Part::Matrix => pairings::check_route_for_each_nat_pair(&mut lab),
-            Part::Carriers => pairings::check_relay_transports(&mut lab),
+            Part::Proxy => pairings::check_routes(&mut lab, &[[Router::ProxyOnly; 2]]),
+            Part::Carriers => pairings::check_routes(&mut lab, &pairings::CARRIER_PAIRS),
+            Part::Redirect => pairings::check_routes(&mut lab, &pairings::CARRIER_PAIRS[..2]),
+            Part::Addresses => hosts::check_addresses(&mut lab),
+            Part::Mtu => hosts::check_small_mtus(&mut lab),
             Part::Doctor => doctor::check_detected_nat_and_bandwidth(&mut lab),
             Part::Recovery => recovery::check_reconnect_within_ten_seconds(&mut lab),
-            Part::Endurance => pairings::check_turn_allocation_renewal(&mut lab),
+            Part::Endurance | Part::NodeEndurance => pairings::check_turn_allocation_renewal(&mut lab),
         };
         match outcome {
             Ok(()) => println!("\npassed in {:.0?}", started.elapsed()),
@@ -72,6 +109,18 @@ fn main() -> Result<()> {
     }
     process::remove_folder(&folder);
     Ok(())
+}
+
+/// Interrupts this program unless the result is dropped in time, because a download on a stalled link never gives up.
+fn start_watchdog() -> Sender<()> {
+    let (guard, dropped) = channel();
+    std::thread::spawn(move || {
+        if dropped.recv_timeout(PART_DEADLINE) == Err(RecvTimeoutError::Timeout) {
+            println!("\nFAILED: not finished after {PART_DEADLINE:?}");
+            let _ = kill_process(getpid(), Signal::INT);
+        }
+    });
+    guard
 }
 
 /// Runs `work` on all items in parallel threads, since most of the time is spent waiting.

@@ -49,8 +49,16 @@ pub(crate) fn check_reconnect_within_ten_seconds(lab: &mut Lab) -> Result<()> {
         slowest = slowest
             .max(measure_recovery(&mut linked_pairs, &format!("a move to a network that is {}", router.name()))?);
         for linked in &mut linked_pairs {
-            let path = linked.path(0)?;
-            ensure!(path["way"] == route, "not {route} after the move: {path}");
+            // Messages flow before the new path is nominated.
+            let is_reported = || linked.path(0).ok().filter(|path| path["way"] == route);
+            wait_until(&format!("a {route} path after the move"), RECOVERY_DEADLINE, is_reported)?;
+        }
+        if route == "relayed" {
+            lab.node.kill9()?;
+            lab.start_node()?;
+            let since = Instant::now();
+            let took = in_parallel(&mut linked_pairs, |linked| linked.transfer_file(1 << 10).map(|_| since.elapsed()))?;
+            println!("| a restart of the relay, until a file arrives | {:.1?} | {:.1?} |", took[0], took[1]);
         }
     }
 
