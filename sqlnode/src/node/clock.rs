@@ -2,6 +2,8 @@
 //! the timeline.
 
 use std::convert::Infallible;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -83,9 +85,18 @@ async fn judge_forever(context: &NodeContext) -> Infallible {
 async fn save_record(context: &NodeContext) {
     let text = serde_json::json!(context.clock.with_judge(|judge, now| judge.record(now))).to_string();
     let path = context.folder.join(ClockRecord::FILE);
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || write_atomically(&path, text.as_bytes(), 0o600)).await {
+    let save = move || if overwrite(&path, &text) { Ok(()) } else { write_atomically(&path, text.as_bytes(), 0o600) };
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(save).await {
         tracing::warn!(%error, "the time is not recorded, so the next start may doubt its clock");
     }
+}
+
+/// Overwrites a record of the same length, and returns whether it did. Within one sector that is atomic too, and it writes
+/// far fewer pages than a new file does.
+fn overwrite(path: &Path, text: &str) -> bool {
+    let write = |file: File| file.write_all_at(text.as_bytes(), 0).and_then(|()| file.sync_data());
+    path.symlink_metadata().is_ok_and(|found| found.is_file() && found.len() == text.len() as u64)
+        && File::options().write(true).open(path).and_then(write).is_ok()
 }
 
 async fn record_timeline(context: &NodeContext) {
