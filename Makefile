@@ -149,8 +149,8 @@ install-test: ## Install as the README says and with cargo, use the result, and 
 test-store: build ## Test the services and stateless nodes on PostgreSQL, which it installs, with faults; URL= tests the services on yours
 	@CARGO='$(CARGO)' scripts/test-store '$(URL)'
 
-nat: build ## Devices behind every kind of NAT, in network namespaces with coturn; ONLY=matrix,doctor
-	@scripts/lab iproute2 nftables coturn openssl
+nat: build ## Devices behind every kind of NAT, in network namespaces; ONLY=matrix,doctor
+	@scripts/lab iproute2 nftables coturn openssl tinyproxy-bin chromium libnss3-tools
 	target/release/rockpool-nat $(if $(ONLY),--only $(ONLY))
 
 interop: build ## Chat and move files with Chromium, node-datachannel and aiortc, also under 1 % loss; ONLY=aiortc, MIB=256

@@ -14,6 +14,7 @@
 //!   analytics  CPU time of TPC-H, scans and bulk loads, beside PostgreSQL, which it starts itself
 //!   commands   latency of a device's commands while it hashes an offer or relays a download
 //!   detours    delay of a message between devices that cannot link, through a member and through the mailbox
+//!   relay      a file through the node's relay, beside coturn
 //!   churn      thirty devices chat for ten minutes while some are killed and others start
 //!   live       a broadcast to 9, 27 and 63 devices: delay, loss, upload, and the effect on chat latency
 //! ```
@@ -38,6 +39,7 @@ mod live;
 mod load;
 mod machine;
 mod queries;
+mod relay;
 mod report;
 mod server;
 mod sql;
@@ -122,6 +124,8 @@ enum Command {
         #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=1000))]
         rounds: u32,
     },
+    /// Measure a transfer through the node's relay, and the same through coturn
+    Relay(relay::Settings),
     /// Measure delay, loss and upload of a broadcast, and chat latency during it
     Live(live::Settings),
     /// Measure time and memory of loading, changing, indexing and dropping a large table
@@ -218,6 +222,7 @@ fn run(cli: &Cli) -> Result<()> {
         }
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
         Command::Commands(settings) => commands::run(&root, settings, &mut report)?,
+        Command::Relay(settings) => relay::run(&root, settings, &mut report)?,
         Command::Detours { rounds } => detours::run(&root, *rounds, &mut report)?,
         Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
         Command::Devices(settings) => return devices::run(&root, settings, report, cli.json),

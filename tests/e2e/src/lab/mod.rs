@@ -56,7 +56,7 @@ pub enum Servers {
     WithCoturn,
     /// A coturn that redirects each allocation to another.
     RedirectingCoturn,
-    /// The node's own relay, over UDP and its web port. Devices reach the cluster through port 443 too.
+    /// What `setup` makes: the node's relay, over UDP and its web port. Devices reach the cluster through port 443 too.
     NodeRelay,
     /// The same, under a name that only the proxy can resolve.
     NamedNodeRelay,
@@ -130,7 +130,7 @@ impl Lab {
 
     /// Creates a site behind `router`, and signs up a user called `name` there.
     pub fn add_user(&mut self, name: &str, router: Router) -> Result<LabUser> {
-        let site = self.connect_new_site(self.internet.sibling()?, router)?;
+        let LabUser { device, site } = self.add_machine(name, router)?;
         let mut address = self.node.address()?;
         if let Some(host) = self.web_host() {
             let hosts = address["rockpool://".len()..].split(['/', '#', '?']).next().unwrap_or_default();
@@ -139,14 +139,20 @@ impl Lab {
         if router == Router::Ipv6Only {
             address = address.replace(NODE_IPV4, &format!("[{NODE_IPV6}]"));
         }
+        device.must(&["server", "add", &address])?;
+        device.sign_up(name, name, "correct horse battery")?;
+        Ok(LabUser { device, site })
+    }
+
+    /// Creates a site behind `router`, with a device that knows no cluster yet.
+    pub fn add_machine(&mut self, name: &str, router: Router) -> Result<LabUser> {
+        let site = self.connect_new_site(self.internet.sibling()?, router)?;
         let device = Device {
             network: Some(site.machine.clone()),
             authorities: Some(self.folder.join("lab.crt")),
             proxy: (router == Router::ProxyOnly).then(|| self.proxy_url()).transpose()?,
             ..Device::unconfigured(&self.folder, name)
         };
-        device.must(&["server", "add", &address])?;
-        device.sign_up(name, name, "correct horse battery")?;
         Ok(LabUser { device, site })
     }
 

@@ -6,8 +6,8 @@ use super::{
     TURN_SECOND_ADDRESS, TURN_SECRET,
 };
 use crate::node::READY_DEADLINE;
-use crate::process::{Process, wait_until};
-use anyhow::Result;
+use crate::process::{Process, binary, wait_until};
+use anyhow::{Context, Result};
 use std::process::Command;
 
 /// The first port of coturn's allocations, above those that the kernel hands out.
@@ -25,10 +25,12 @@ impl Lab {
             cd '{}'
             openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout lab.key -out lab.crt \
                 -subj /CN=lab -addext basicConstraints=critical,CA:FALSE \
-                -addext subjectAltName=IP:{NODE_IPV4},IP:{TURN_IPV4},IP:{TURN_FRONT_IPV4},DNS:{NODE_NAME}",
+                -addext subjectAltName=IP:{TURN_IPV4},IP:{TURN_FRONT_IPV4}",
             self.folder.display()
         ))?;
-        if self.web_host().is_none() {
+        if let Some(host) = self.web_host() {
+            self.run_setup(host)?;
+        } else {
             // coturn 4.7 and later need `rfc5780` to use the second address. Earlier versions ignore the option.
             let more = format!("listening-ip={TURN_SECOND_ADDRESS}\nlistening-ip={TURN_IPV6}\nrfc5780");
             self.start_coturn("coturn", TURN_IPV4, &more)?;
@@ -38,6 +40,23 @@ impl Lab {
             self.start_coturn("front", TURN_FRONT_IPV4, &more)?;
         }
         Ok(())
+    }
+
+    /// Has `setup` configure the node, whose CA then stands in for a public one. The node is stopped, to be started as a child.
+    fn run_setup(&self, host: &str) -> Result<()> {
+        self.internet.run(&format!(
+            r#"node='{}' data='{}'
+            "$node" setup --data "$data" --lan {host}:443 --relay on --backup-to off --skip-check
+            trap 'kill $(cat "$data/LOCK"); flock "$data/LOCK" true' EXIT
+            "$node" policy --data "$data" sign_ups=open
+            openssl x509 -in "$data/tls/lan-ca-{host}.pem" -out "$data/../lab.crt""#,
+            binary("rockpool-node")?.display(),
+            self.node.data.display(),
+        ))
+    }
+
+    pub fn web_url(&self) -> Result<String> {
+        Ok(format!("https://{}", self.web_host().context("this lab's node serves no browsers")?))
     }
 
     /// Returns the host of the node's web address, if it has one.
@@ -50,12 +69,11 @@ impl Lab {
     }
 
     pub(super) fn configure_node(&self, node: &mut Command) {
+        if self.web_host().is_some() {
+            return;
+        }
         node.args(["--advertise", NODE_IPV4, "--stun", &format!("{NODE_IPV4}:3478")]);
-        if let Some(host) = self.web_host() {
-            node.args(["--grpc", "0.0.0.0:7400", "--relay", "on"]);
-            node.args(["--web", "[::]:443", "--web-url", &format!("https://{host}")]);
-            node.arg("--web-cert").arg(self.folder.join("lab.crt")).arg("--web-key").arg(self.folder.join("lab.key"));
-        } else if self.servers == Servers::NodeAlone {
+        if self.servers == Servers::NodeAlone {
             node.args(["--grpc", "0.0.0.0:7400"]);
         } else {
             let ip = if self.servers == Servers::RedirectingCoturn { TURN_FRONT_IPV4 } else { TURN_IPV4 };

@@ -7,6 +7,7 @@ mod doctor;
 mod hosts;
 mod pairings;
 mod recovery;
+mod tabs;
 
 use anyhow::{Result, bail};
 use clap::{Parser, ValueEnum};
@@ -16,14 +17,18 @@ use rustix::process::{Signal, getpid, kill_process};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::{Duration, Instant};
 
-const PART_DEADLINE: Duration = Duration::from_secs(20 * 60);
+const PART_DEADLINE: Duration = Duration::from_secs(30 * 60);
 
 /// Try Rockpool behind every kind of NAT, in network namespaces of its own.
 #[derive(Parser, Debug)]
 #[command(name = "rockpool-nat")]
 struct Args {
     /// Which parts
-    #[arg(long, value_delimiter = ',', default_value = "matrix,proxy,carriers,redirect,addresses,mtu,doctor,recovery")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "matrix,tabs,proxy,carriers,redirect,addresses,mtu,doctor,recovery"
+    )]
     only: Vec<Part>,
     /// Use coturn in place of the node's relay, which earlier releases lack
     #[arg(long)]
@@ -34,6 +39,8 @@ struct Args {
 enum Part {
     /// Every pairing of eight kinds of network, in both roles, with the node's relay
     Matrix,
+    /// The same with Chromium, beside a native device and beside itself
+    Tabs,
     /// A node whose name only the HTTP proxy can resolve
     Proxy,
     /// coturn over UDP, TCP and TLS; IPv6
@@ -57,7 +64,7 @@ enum Part {
 impl Part {
     fn servers(self) -> Servers {
         match self {
-            Part::Matrix | Part::Mtu | Part::Recovery | Part::NodeEndurance => Servers::NodeRelay,
+            Part::Matrix | Part::Tabs | Part::Mtu | Part::Recovery | Part::NodeEndurance => Servers::NodeRelay,
             Part::Proxy => Servers::NamedNodeRelay,
             Part::Carriers | Part::Addresses | Part::Doctor | Part::Endurance => Servers::WithCoturn,
             Part::Redirect => Servers::RedirectingCoturn,
@@ -87,6 +94,7 @@ fn main() -> Result<()> {
         let mut lab = Lab::start(&folder.join(format!("{part:?}")), servers)?;
         let outcome = match part {
             Part::Matrix => pairings::check_route_for_each_nat_pair(&mut lab),
+            Part::Tabs => tabs::check_each_nat_pair(&mut lab),
             Part::Proxy => pairings::check_routes(&mut lab, &[[Router::ProxyOnly; 2]]),
             Part::Carriers => pairings::check_routes(&mut lab, &pairings::CARRIER_PAIRS),
             Part::Redirect => pairings::check_routes(&mut lab, &pairings::CARRIER_PAIRS[..2]),

@@ -6,7 +6,7 @@ use rockpool_e2e::lab::Router::{self, *};
 use rockpool_e2e::lab::{Lab, LabUser, LinkedPair, Servers};
 use std::time::Duration;
 
-const ROUTER_KINDS: [Router; 8] =
+pub(crate) const ROUTER_KINDS: [Router; 8] =
     [NoNat, FullCone, AddressRestricted, PortRestricted, Symmetric, UdpBlocked, Port443Only, ProxyOnly];
 /// With more, the times measure the machine, and a slow link gives way to a pipe through the cluster.
 const PAIRS_AT_ONCE: usize = 2;
