@@ -22,6 +22,11 @@ export const Preferences = (): JSX.Element => (
       <Installation />
       <Storage />
     </Show>
+    <p class="small">
+      <a href="licenses.txt" download="">
+        {t("Licenses of included software")}
+      </a>
+    </p>
   </Sheet>
 );
 

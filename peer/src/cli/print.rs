@@ -364,7 +364,10 @@ fn may_have_missed(devices: &[DeviceView]) -> String {
     let more = devices.len() - named.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let were = plural(devices.len(), "was", "were");
-    format!("you may have missed messages of {}{more}, who {were} here while you were away", named.join(", "))
+    format!(
+        "you may have missed messages of {}{more}, who {were} here while you were away or had no link",
+        named.join(", ")
+    )
 }
 
 /// Formats an event as a chat line. Returns `None` for events meant only for programs.

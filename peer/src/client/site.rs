@@ -39,7 +39,7 @@ impl FromStr for GivenAddress {
 
     fn from_str(text: &str) -> Result<Self, ApiError> {
         // A link with a damaged fingerprint must not pass for one without.
-        let uri = rockpool_text::trim(text).parse::<Uri>().ok();
+        let uri = rockpool_text::trim(text).parse::<Uri>().ok().filter(|_| !text.contains('#'));
         let site = uri.filter(|uri| uri.scheme_str() == Some("https") && uri.path() == "/" && uri.query().is_none());
         let site = site.and_then(|uri| Some(format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(443))));
         text.parse().map(GivenAddress::Pinned).or_else(|error| site.map(GivenAddress::Site).ok_or(error))
@@ -82,4 +82,15 @@ async fn fetch(site: &str) -> Result<ServerAddress, AnyError> {
     let ClusterJson { address, fingerprint } =
         serde_json::from_slice(&body).map_err(|_| format!("another web server answers, with {}", head.status))?;
     Ok(format!("rockpool://{address}/#{fingerprint}").parse()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_bare_site_goes_without_a_fingerprint() {
+        let is_site = |rest| matches!(format!("https://a.example/{rest}").parse(), Ok(GivenAddress::Site(_)));
+        assert_eq!(["", "3b45", "?cluster=3b45", "#3b45"].map(is_site), [true, false, false, false]);
+    }
 }

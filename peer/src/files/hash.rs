@@ -89,7 +89,7 @@ impl OutboardFolder {
             .truncate(true)
             .open(&temporary)
             .and_then(|mut file| file.write_all(outboard.group_hashes()))
-            .and_then(|()| fs::rename(&temporary, &path));
+            .and_then(|()| rockpool_os::rename(&temporary, &path));
         if let Err(error) = kept {
             tracing::warn!(%error, path = %path.display(), "cannot cache a hash tree; the file will be read again");
         }

@@ -98,7 +98,7 @@ impl Trash {
             return remove_tree(folder);
         }
         let item = TrashItem { offer: offer.map(|id| id.to_string()), ..self.create_item(TrashKind::Copy, folder)? };
-        if fs::rename(folder, self.files_path(item.number)).is_err() {
+        if rockpool_os::rename(folder, self.files_path(item.number)).is_err() {
             // The folder is on another disk.
             move_tree(folder, &self.files_path(item.number))?;
             remove_tree(folder)?;
@@ -188,7 +188,7 @@ impl Trash {
         let path = self.item_path(item.number);
         let mut file = File::create(path.join("about.new"))?;
         file.write_all(&serde_json::to_vec(item)?).and_then(|()| file.sync_all())?;
-        fs::rename(path.join("about.new"), path.join("about.json")).and_then(|()| folder::sync_path(&path))
+        rockpool_os::rename(path.join("about.new"), path.join("about.json")).and_then(|()| folder::sync_path(&path))
     }
 
     fn counted(&self, item: TrashItem) -> io::Result<TrashItem> {
@@ -324,8 +324,7 @@ fn move_file(from: &Dir, name: &OsStr, target: &Path) -> io::Result<PathBuf> {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
             claimed => drop(claimed?),
         }
-        let moved = from
-            .rename(name, &to, &new_name)
+        let moved = rockpool_os::retry_while_held(|| from.rename(name, &to, &new_name))
             .or_else(|_| copy_durably(from, name, &to, &new_name).and_then(|()| from.remove_file(name)));
         return moved.inspect_err(|_| drop(to.remove_file(&new_name))).map(|()| parent.join(new_name));
     }

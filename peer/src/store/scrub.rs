@@ -52,6 +52,6 @@ impl Store {
 /// Renames the new store file over the old one, and syncs their folder. If a crash brought the old file back, writes to
 /// the new one would be lost.
 fn replace_file_durably(fresh: &Path, old: &Path) -> std::io::Result<()> {
-    fs::rename(fresh, old)?;
+    rockpool_os::rename(fresh, old)?;
     rockpool_os::folder::sync_path(&old.with_file_name("."))
 }

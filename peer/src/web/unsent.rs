@@ -147,7 +147,7 @@ fn replace(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     file.set_len(0)?;
     file.write_all(bytes)?;
     file.sync_all()?;
-    fs::rename(temporary, folder.join(name))?;
+    rockpool_os::rename(temporary, folder.join(name))?;
     rockpool_os::folder::sync_path(folder)
 }
 

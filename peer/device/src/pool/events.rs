@@ -171,6 +171,13 @@ impl OpenPool {
 
     /// Handles the selection of a connection's first route, or a change of route.
     pub fn path_found(&mut self, id: ConnectionId, path: LinkPath) {
+        if !self.pipes.machine.carries(id) {
+            self.handle_path(id, path);
+            self.relay_policy.release(id).into_iter().for_each(|input| self.input(input));
+        }
+    }
+
+    pub(super) fn handle_path(&mut self, id: ConnectionId, path: LinkPath) {
         if self.relay_policy.forbids(id, &path) {
             self.machine.handle_input(rockpool_peer_core::Input::Closed(id));
             self.handle_outputs();

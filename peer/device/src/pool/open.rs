@@ -253,7 +253,9 @@ impl OpenPool {
 
     /// Feeds an input to the state machine and handles its outputs.
     pub fn input(&mut self, input: Input) {
-        if let Some(input) = self.pipes.machine.filter_input(self.machine.time(), input) {
+        if let Some(input) = self.pipes.machine.filter_input(self.machine.time(), input)
+            && let Some(input) = self.relay_policy.hold(input, |id| self.paths.selected().any(|(it, _)| it == id))
+        {
             self.feed_peer(input);
         }
         self.handle_outputs();
@@ -393,7 +395,8 @@ impl OpenPool {
             }
             Output::Link(mut command) => {
                 if !self.relay_policy.screen(&mut command) {
-                    return;
+                    // The candidate may come after the path to it was chosen.
+                    return self.close_forbidden_connections();
                 }
                 self.reachability.track_link_command(&command);
                 self.paths.track_link_command(&command);

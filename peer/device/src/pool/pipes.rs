@@ -1,7 +1,8 @@
 //! The driver of [`Pipes`], which stands between the peer and WebRTC. Each pipe has a task for its stream.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use n0_future::time::{Duration, sleep};
 use rockpool_peer_core::pipes::{PipeEvent, PipeId, PipeOutput, Pipes};
@@ -15,6 +16,8 @@ use crate::client::Cluster;
 
 /// The most records that wait for a stream: a window of the smallest ones, and as many acknowledgements.
 const QUEUED_RECORDS_MAX: usize = 128 * 1024;
+/// Only a device that acknowledges what it has not read gets near this.
+const QUEUED_BYTES_MAX: usize = 8 << 20;
 const QUEUED_EVENTS_MAX: usize = 64;
 /// How long a closed pipe may take to deliver its last records.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -24,7 +27,7 @@ type Events = mpsc::Sender<(PipeId, PipeEvent)>;
 pub(super) struct PipeDriver {
     pub(super) machine: Pipes,
     /// Dropping an entry ends its task.
-    streams: BTreeMap<PipeId, (mpsc::Sender<PipeMessage>, oneshot::Sender<()>)>,
+    streams: BTreeMap<PipeId, (RecordQueue, oneshot::Sender<()>)>,
     pub(super) events: mpsc::Receiver<(PipeId, PipeEvent)>,
     report: Events,
 }
@@ -33,6 +36,29 @@ impl PipeDriver {
     pub(super) fn new(seed: &Seed) -> PipeDriver {
         let (report, events) = mpsc::channel(QUEUED_EVENTS_MAX);
         PipeDriver { machine: Pipes::new(seed), streams: BTreeMap::new(), events, report }
+    }
+}
+
+/// The records that a stream has yet to take.
+struct RecordQueue {
+    sender: mpsc::Sender<PipeMessage>,
+    sizes: VecDeque<usize>,
+    bytes: usize,
+}
+
+impl RecordQueue {
+    fn new(sender: mpsc::Sender<PipeMessage>) -> RecordQueue {
+        RecordQueue { sender, sizes: VecDeque::new(), bytes: 0 }
+    }
+
+    /// Queues a record, unless there is no room. A stream that has ended reports that itself.
+    fn overflows_with(&mut self, data: Bytes) -> bool {
+        let waiting = self.sender.max_capacity() - self.sender.capacity();
+        self.bytes -= self.sizes.drain(..self.sizes.len().saturating_sub(waiting)).sum::<usize>();
+        self.sizes.push_back(data.len());
+        self.bytes += data.len();
+        self.bytes > QUEUED_BYTES_MAX
+            || matches!(self.sender.try_send(PipeMessage { open: None, data }), Err(mpsc::error::TrySendError::Full(_)))
     }
 }
 
@@ -58,8 +84,9 @@ impl OpenPool {
                 }
                 PipeOutput::Open(pipe) => self.open_pipe(pipe),
                 PipeOutput::Write(pipe, data) => {
-                    // After a dropped record the other end fails to decrypt, and closes.
-                    let _ = self.pipes.streams.get(&pipe).map(|(up, _)| up.try_send(PipeMessage { open: None, data }));
+                    if self.pipes.streams.get_mut(&pipe).is_some_and(|(up, _)| up.overflows_with(data)) {
+                        self.pipes.machine.handle_event(self.machine.time(), pipe, PipeEvent::Ended);
+                    }
                 }
                 PipeOutput::Close(pipe) => drop(self.pipes.streams.remove(&pipe)),
                 PipeOutput::Carrying(connection) => self.report_piped_path(connection),
@@ -73,13 +100,13 @@ impl OpenPool {
         let ((up, outgoing), (keep, dropped)) = (mpsc::channel(QUEUED_RECORDS_MAX), oneshot::channel());
         let open = PipeOpen { pool_id: self.pool.0.to_vec().into(), pipe_id: pipe.to_vec().into() };
         up.try_send(PipeMessage { open: Some(open), ..Default::default() }).expect("a new queue has room");
-        self.pipes.streams.insert(pipe, (up, keep));
+        self.pipes.streams.insert(pipe, (RecordQueue::new(up), keep));
         n0_future::task::spawn(run_stream(cluster, pipe, outgoing, dropped, self.pipes.report.clone()));
     }
 
     fn report_piped_path(&mut self, connection: ConnectionId) {
         let why = Some("no path was found but the one to the server".to_owned());
-        self.path_found(
+        self.handle_path(
             connection,
             LinkPath { way: "relayed".into(), over: "HTTPS".into(), address: String::new(), why },
         );
@@ -113,4 +140,17 @@ async fn run_stream(
         }
     };
     let _ = events.send((pipe, end)).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unread_records_count_towards_the_limit() {
+        let (sender, mut stream) = mpsc::channel(QUEUED_RECORDS_MAX);
+        let (mut queue, record) = (RecordQueue::new(sender), Bytes::from(vec![0; 1 << 20]));
+        assert!((0..20).all(|_| !queue.overflows_with(record.clone()) && stream.try_recv().is_ok()));
+        assert_eq!((0..20).position(|_| queue.overflows_with(record.clone())), Some(8));
+    }
 }

@@ -15,6 +15,8 @@ use crate::api::Obstacle;
 
 /// The most relayed addresses remembered for one connection.
 const RELAYED_ADDRESSES_MAX: usize = 64;
+/// The most inputs of one connection that wait for its path.
+const HELD_INPUTS_MAX: usize = 64;
 
 #[derive(Default)]
 pub(super) struct RelayPolicy {
@@ -27,6 +29,8 @@ pub(super) struct RelayPolicy {
     /// The addresses of the candidates that were withheld. A device of an earlier release still sends checks from them, which
     /// ICE takes for a direct path.
     withheld: BTreeMap<ConnectionId, BTreeSet<SocketAddr>>,
+    /// What such a connection has reported before its path is known.
+    held: BTreeMap<ConnectionId, Vec<Input>>,
 }
 
 impl RelayPolicy {
@@ -57,15 +61,33 @@ impl RelayPolicy {
             LinkCommand::AddCandidate { connection, candidate: Some(it) } => {
                 return self.admit(*connection, &it.candidate);
             }
-            LinkCommand::Close(connection) => drop(self.withheld.remove(connection)),
+            LinkCommand::Close(connection) => drop((self.withheld.remove(connection), self.held.remove(connection))),
             LinkCommand::CreateOffer { .. } | LinkCommand::AddCandidate { .. } => {}
         }
         true
     }
 
     pub(super) fn forbids(&self, connection: ConnectionId, path: &LinkPath) -> bool {
-        let was_withheld = |address| self.withheld.get(&connection).is_some_and(|all| all.contains(&address));
-        self.refuses() && (path.way == "relayed" || path.address.parse().is_ok_and(was_withheld))
+        // A browser hides an address that it has learnt from a check.
+        let may_be_among = |all: &BTreeSet<_>| path.address.parse().ok().is_none_or(|it: SocketAddr| all.contains(&it));
+        self.refuses() && (path.way == "relayed" || self.withheld.get(&connection).is_some_and(may_be_among))
+    }
+
+    /// Returns an input unless it must wait, since its connection may be relayed: ICE carries data before it settles on a path.
+    pub(super) fn hold(&mut self, input: Input, has_path: impl Fn(ConnectionId) -> bool) -> Option<Input> {
+        let (Input::Connected { connection: id, .. } | Input::ChannelOpen(id, _) | Input::Frame(id, ..)) = input else {
+            return Some(input);
+        };
+        if !self.withheld.contains_key(&id) || has_path(id) {
+            return Some(input);
+        }
+        let held = self.held.entry(id).or_default();
+        held.push(input);
+        (held.len() > HELD_INPUTS_MAX).then_some(Input::Closed(id))
+    }
+
+    pub(super) fn release(&mut self, connection: ConnectionId) -> Vec<Input> {
+        self.held.remove(&connection).unwrap_or_default()
     }
 
     fn refuses(&self) -> bool {
@@ -104,6 +126,12 @@ impl OpenPool {
         self.work.push_back(Work::IceServers(self.relay_policy.usable_servers()));
     }
 
+    pub(super) fn close_forbidden_connections(&mut self) {
+        for (connection, _) in self.paths.selected().filter(|(id, path)| self.relay_policy.forbids(*id, path)) {
+            self.machine.handle_input(Input::Closed(connection));
+        }
+    }
+
     /// Applies a change of the ledger's setting. The caller then handles the core's outputs.
     pub(super) fn follow_relay_setting(&mut self) {
         let is_allowed = self.allows_relay();
@@ -112,9 +140,7 @@ impl OpenPool {
             return;
         }
         self.work.push_back(Work::IceServers(self.relay_policy.usable_servers()));
-        for (connection, _) in self.paths.selected().filter(|(id, path)| self.relay_policy.forbids(*id, path)) {
-            self.machine.handle_input(Input::Closed(connection));
-        }
+        self.close_forbidden_connections();
         if is_allowed && !self.peer().unreachable().is_empty() {
             // This ends the backoff of the links that have failed.
             self.machine.handle_input(Input::NetworkChanged);
@@ -190,6 +216,11 @@ mod tests {
             assert_eq!(policy.screen(&mut LinkCommand::AddCandidate { connection, candidate }), is_allowed);
             let paths = [path("direct", "192.0.2.1:4000"), path("reflexive", "192.0.2.9:5000"), path("relayed", "")];
             assert_eq!(paths.map(|it| policy.forbids(connection, &it)), [false, !is_allowed, !is_allowed]);
+            assert_eq!(policy.forbids(connection, &path("direct", "")), !is_allowed);
+            let opened = || Input::ChannelOpen(connection, rockpool_peer_core::ChannelId::Reliable);
+            assert_eq!(policy.hold(opened(), |_| false).is_some(), is_allowed);
+            assert_eq!(policy.release(connection).is_empty(), is_allowed);
+            assert!(policy.hold(opened(), |_| true).is_some());
         }
     }
 

@@ -219,7 +219,7 @@ fn unpack(mut archive: ArchiveReader<File>, source: &Path, folder: &Path) -> Res
 fn publish(staging: &Path, home: &Path) -> io::Result<()> {
     let mut names = fs::read_dir(staging)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort_by_key(|name| name == "session.json");
-    names.iter().try_for_each(|name| fs::rename(staging.join(name), home.join(name)))?;
+    names.iter().try_for_each(|name| rockpool_os::rename(staging.join(name), home.join(name)))?;
     rockpool_os::folder::sync_path(home)
 }
 

@@ -140,7 +140,7 @@ impl UnitFile {
             let mut file = std::fs::File::create(&partial)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
-            std::fs::rename(partial, self.path())
+            rockpool_os::rename(partial, self.path())
         };
         replace().map_err(|error| self.io_error("write", &error))
     }

@@ -21,7 +21,7 @@ pub(super) fn rename_no_replace(folder: &Dir, from: &OsStr, to: &OsStr) -> io::R
 /// Claims the name with an empty file, and renames over that.
 fn claim_and_rename(folder: &Dir, from: &OsStr, to: &OsStr) -> io::Result<()> {
     folder.open_with(to, OpenOptions::new().write(true).create_new(true))?;
-    folder.rename(from, folder, to).inspect_err(|_| drop(folder.remove_file(to)))
+    rockpool_os::retry_while_held(|| folder.rename(from, folder, to)).inspect_err(|_| drop(folder.remove_file(to)))
 }
 
 #[cfg(test)]

@@ -576,7 +576,8 @@ impl Negotiation {
 
     /// Passes a remote candidate to the driver, unless the cap is reached.
     fn add_candidate(&mut self, key: &Key, session: &mut Session, candidate: Option<Candidate>) {
-        if session.candidates < CANDIDATES_MAX {
+        if session.candidates < CANDIDATES_MAX && !session.trickled.contains(&candidate) {
+            session.trickled.push(candidate.clone());
             session.candidates += 1;
             self.command(LinkCommand::AddCandidate { connection: connection_id(key, session), candidate });
         }
@@ -638,6 +639,7 @@ impl Negotiation {
 fn take_candidates(session: &mut Session, sdp: &str) -> String {
     let (sdp, candidates) = filter_candidates(sdp);
     session.candidates = candidates;
+    session.trickled.clear();
     sdp.into_owned()
 }
 

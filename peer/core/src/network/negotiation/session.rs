@@ -52,6 +52,8 @@ pub(super) struct Session {
     pub(super) early: Vec<(u64, u32, Option<Candidate>)>,
     /// The number of remote candidates passed to the driver in this round.
     pub(super) candidates: usize,
+    /// Those of them that were trickled. In a restart each comes twice: over the link, and through the cluster.
+    pub(super) trickled: Vec<Option<Candidate>>,
     pub(super) failures: u32,
 }
 
@@ -69,6 +71,7 @@ impl Session {
             describing: 0,
             early: Vec::new(),
             candidates: 0,
+            trickled: Vec::new(),
             failures: 0,
         }
     }

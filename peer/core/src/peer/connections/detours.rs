@@ -22,6 +22,8 @@ use crate::peer::sender::Sender;
 const ANNOUNCE_DELAY: Duration = Duration::from_millis(500);
 /// How long a link is missing before its device counts as unreachable. By then ICE has tried relay servers too.
 const UNREACHABLE_DELAY: Duration = Duration::from_secs(10);
+/// Commits come over links. A device that lacks one asks the cluster this often, as a new setting may be the remedy.
+const LEDGER_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How messages get to a device to which no link can be made.
 #[doc(hidden)]
@@ -40,11 +42,20 @@ pub(crate) struct Detours {
     /// The last `Reach` to each neighbour.
     told: BTreeMap<DeviceId, Reach>,
     wake_at: Option<Time>,
+    ledger_poll_at: Option<Time>,
 }
 
 impl Detours {
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
-        self.wake_at
+        self.wake_at.into_iter().chain(self.ledger_poll_at).min()
+    }
+
+    /// Returns whether it is time to ask the cluster for commits that no link can bring.
+    pub(crate) fn take_ledger_poll(&mut self, now: Time, is_online: bool) -> bool {
+        let is_needed = is_online && self.cut_off().next().is_some();
+        let is_due = self.ledger_poll_at.take_if(|at| *at <= now).is_some();
+        self.ledger_poll_at = is_needed.then(|| self.ledger_poll_at.unwrap_or(now.after(LEDGER_POLL_INTERVAL)));
+        is_needed && is_due
     }
 
     /// Returns the devices whose links have been missing for too long to be on their way.

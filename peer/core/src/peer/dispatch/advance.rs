@@ -125,6 +125,10 @@ impl Peer {
         if self.with_connections(|connections, ctx| connections.update_detours(ctx, carries_tunnels)) {
             self.delivery.handle_route_change();
         }
+        let now = self.now.time;
+        if self.connections.detours.take_ledger_poll(now, self.membership.is_online()) {
+            self.membership.authority_mut().update(|ledger| ledger.fetch_commits(now));
+        }
     }
 
     /// Executes the negotiation's actions, and sends the Hellos that are due. Returns whether there was any action.

@@ -158,12 +158,10 @@ impl Pipes {
             (LinkCommand::CreateOffer { .. }, None) => {
                 Some(Connection::Offering { secret: ExchangeSecret::new(self.rng.random_bytes()), sdp: String::new() })
             }
-            (LinkCommand::AcceptOffer { sdp, .. }, None) => {
-                Some(self.answer(now, id, sdp).unwrap_or(Connection::WebRtc))
-            }
+            (LinkCommand::AcceptOffer { sdp, .. }, None) => Some(self.answer(now, sdp).unwrap_or(Connection::WebRtc)),
             (LinkCommand::AcceptAnswer { sdp: answer, .. }, Some(Connection::Offering { secret, sdp })) => {
                 let key = read_attribute(answer).and_then(|wrapped| secret.unwrap_key(KEY_CONTEXT, &wrapped));
-                Some(key.and_then(|key| self.keyed(now, id, (key, true), answer, sdp)).unwrap_or(Connection::WebRtc))
+                Some(key.and_then(|key| Self::keyed(now, (key, true), answer, sdp)).unwrap_or(Connection::WebRtc))
             }
             (_, unchanged) => unchanged,
         };
@@ -238,6 +236,10 @@ impl Pipes {
             PipeEvent::Data(_) | PipeEvent::Ended => {}
         }
         self.give_up(id);
+    }
+
+    pub fn carries(&self, id: ConnectionId) -> bool {
+        matches!(self.connections.get(&id), Some(Connection::Keyed(pipe)) if pipe.is_carrying())
     }
 
     pub fn poll_output(&mut self) -> Option<PipeOutput> {
@@ -321,29 +323,20 @@ impl Pipes {
         }
     }
 
-    fn answer(&mut self, now: Time, id: ConnectionId, offer: &str) -> Option<Connection> {
+    fn answer(&mut self, now: Time, offer: &str) -> Option<Connection> {
         let key = Key::new(self.rng.random_bytes());
         let wrapped = key.wrap(&read_attribute(offer)?, KEY_CONTEXT, &self.rng.random_bytes())?;
-        self.keyed(now, id, (key, false), offer, attribute(&wrapped))
+        Self::keyed(now, (key, false), offer, attribute(&wrapped))
     }
 
-    fn keyed(
-        &self,
-        now: Time,
-        id: ConnectionId,
-        (key, offers): (Key, bool),
-        remote: &str,
-        sdp: String,
-    ) -> Option<Connection> {
-        // Files need not wait to find out what the connection for messages has.
-        let is_known = self.pipes().any(|(other, pipe)| other.device == id.device && pipe.is_carrying());
+    fn keyed(now: Time, (key, offers): (Key, bool), remote: &str, sdp: String) -> Option<Connection> {
         Some(Connection::Keyed(Box::new(Pipe {
             id: *key.check().first_chunk()?,
             stream: Stream::new(key, offers),
             remote: fingerprint_of_sdp(remote)?,
             sdp,
             has_webrtc_failed: false,
-            stage: Stage::Waiting { until: if is_known { now } else { now.after(PATIENCE) }, may_extend: !is_known },
+            stage: Stage::Waiting { until: now.after(PATIENCE), may_extend: true },
         })))
     }
 

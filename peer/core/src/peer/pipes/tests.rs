@@ -118,7 +118,9 @@ fn frames_arrive_in_order_or_the_connection_closes_whatever_the_cluster_does() {
                     pair.ends[side].pipes.send(ID, ChannelId::Reliable, vec![frame]);
                 }
                 100..120 => pair.ends[side].pipes.send(ID, ChannelId::Unreliable, vec![frame]),
-                120 => is_tampered |= pair.ends[side].inbox.pop_front().is_some(),
+                // A second fault could undo the first.
+                120 | 121 if is_tampered => {}
+                120 => is_tampered = pair.ends[side].inbox.pop_front().is_some(),
                 121 if let Some(record) = pair.ends[size % 2].inbox.front().cloned() => {
                     pair.ends[side].inbox.push_front(record);
                     is_tampered = true;

@@ -56,6 +56,14 @@ fn only_member_that_reaches_both_forwards_at_once() {
 }
 
 #[test]
+fn device_without_a_link_soon_hears_that_the_mailbox_is_on() {
+    let mut world = start_pool(2, false, [(ANN, BOB)]);
+    world.submit_command(ANN, Command::Act(Action::set_mailbox(true)));
+    world.run_for(6 * SECOND_US);
+    converse(&mut world, ANN, BOB);
+}
+
+#[test]
 fn chain_of_members_forwards_at_once() {
     converse(&mut start_pool(4, false, [(ANN, BOB), (ANN, 3), (BOB, EVE)]), ANN, BOB);
 }
