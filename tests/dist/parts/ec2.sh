@@ -197,7 +197,7 @@ exchange_file() { # TRANSPORT
   eventually prints "${file##*/}" device bob offers
   device bob get "$offer" --to "$CLOUD/received" --yes
   cmp "$file" "$CLOUD/received/${file##*/}"
-  for name in ann bob; do paths_of "$name" "length > 0 and all(.way == \"relayed\" and .over == \"$1\")"; done
+  for name in ann bob; do eventually paths_of "$name" "length > 0 and all(.way == \"relayed\" and .over == \"$1\")"; done
 }
 
 exchange_without_udp() {

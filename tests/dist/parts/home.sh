@@ -101,7 +101,7 @@ meet() { # NAME PHONE_ROUTER LAPTOP_ROUTER ROUTE [LAPTOP_SERVER]
   eventually prints phone.jpg laptop offers
   offer=$(laptop offers | awk '/phone.jpg/ { print $1 }')
   laptop get "$offer" --to "$1-in" --yes
-  prints "$4" laptop status
+  eventually prints "$4" laptop status
   as_ann "$LAPTOP" sh -c "cat $1-in/phone.jpg invite >$1-in/laptop.jpg"
   laptop send "$1-in/laptop.jpg"
   wait "$phone"

@@ -79,7 +79,8 @@ impl tower::Service<Uri> for ProxyConnector {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(unix)]
+#[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;

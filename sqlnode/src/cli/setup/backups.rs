@@ -34,8 +34,9 @@ pub(super) fn prepare(plan: &Plan, service: &mut Service) -> Result<Option<Strin
         // Not its parents: a disk that is not mounted must not be replaced by a folder.
         if !folder.exists() {
             let made = fs::DirBuilder::new().mode(0o700).create(folder).and_then(|()| fs::metadata(service.data()));
-            made.and_then(|data| lchown(folder, Some(data.uid()), None))
-                .map_err(StartError::io("make the folder", folder))?;
+            made.and_then(|data| lchown(folder, Some(data.uid()), None)).map_err(|error| {
+                StartError::Unfinished(format!("can't make {destination}: {error}. Give another --backup-to"))
+            })?;
         }
         service.allow_writing(&destination)?;
     }

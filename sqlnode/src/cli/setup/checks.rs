@@ -77,7 +77,13 @@ pub(super) async fn check_node(plan: &Plan, nodes: &KnownNodes) -> Result<Vec<St
             tokio::time::timeout(REQUEST_TIMEOUT, check_proxy(url, Fingerprint::of(&nodes.tls().authority))).await;
         let checked = checked.unwrap_or_else(|_| Err("it does not answer".to_owned()));
         checked.map_err(|why| {
-            StartError::Unreachable(format!("{url} does not lead to this node: {why}.\n{}", proxy_advice(plan, url)))
+            let advice = match why.contains("invalid peer certificate") {
+                true => {
+                    "Give the proxy a certificate that browsers trust. For your own CA, set SSL_CERT_FILE.".to_owned()
+                }
+                false => proxy_advice(plan, url),
+            };
+            StartError::Unreachable(format!("{url} does not lead to this node: {why}.\n{advice}"))
         })?;
     } else if describe_anonymously(&url.address(), nodes.tls()).await.is_none() {
         let cause = format!("{url} does not lead to this node from this machine");

@@ -114,6 +114,10 @@ pub(super) fn edit(text: &str, changes: &[Change]) -> String {
         let example = lines.iter().rposition(|line| line.strip_prefix('#').and_then(value_in).is_some());
         match (active, value.clone().map(toml::Value::from)) {
             (Some(at), value) if value_in(&lines[at]) == value => {}
+            (Some(at), Some(value)) if lines[at].contains('#') => {
+                lines[at].insert(0, '#');
+                lines.insert(at + 1, format!("{key} = {value}"));
+            }
             (Some(at), Some(value)) => lines[at] = format!("{key} = {value}"),
             (Some(at), None) => lines[at].insert(0, '#'),
             (None, Some(value)) => lines.insert(example.map_or(lines.len(), |at| at + 1), format!("{key} = {value}")),
@@ -131,6 +135,7 @@ mod tests {
     fn other_lines_and_comments_stay() {
         let set = |key, value: &str| (key, Some(value.to_owned()));
         let text = "# mine\n#web = \"x\"\n'web_url'='a' # why\nacme = 'b'\nrelay = 'off'";
+        assert_eq!(edit("relay = 'off' # why", &[set("relay", "on")]), "#relay = 'off' # why\nrelay = \"on\"\n");
         assert_eq!(
             edit(text, &[set("web", "w"), set("web_url", "a"), ("acme", None), set("relay", "on"), set("stun", "s")]),
             "# mine\n#web = \"x\"\nweb = \"w\"\n'web_url'='a' # why\n#acme = 'b'\nrelay = \"on\"\nstun = \"s\"\n"

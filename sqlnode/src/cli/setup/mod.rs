@@ -14,10 +14,11 @@ mod service;
 mod summary;
 
 use std::io::Write;
+use std::time::Duration;
 
 use clap::ArgMatches;
 use config_file::ConfigFile;
-use plan::{Machine, Plan};
+use plan::{Machine, Plan, Site};
 pub(super) use questions::command;
 use rockpool_cluster::config::NodeConfig;
 use rockpool_cluster::error::StartError;
@@ -31,12 +32,18 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::folder::KnownNodes;
 use super::{block_on, hosting, print_stdout};
 
+/// What kept the new settings from working, such as a full disk, may hold up the earlier ones too.
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(45);
+
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let mut service = Service::find(matches.get_one("folder"))?;
+    let _lock = service.lock()?;
+    service.check_environment()?;
     let (mut file, current) = ConfigFile::open(&service)?;
     let is_new = read_identity(service.data())?.is_none();
     let machine = Machine::examine(service.may_bind_low_ports());
-    let plan = questions::make_plan(matches, &current, &machine, is_new)?;
+    let has_other_members = KnownNodes::read(service.data()).is_ok_and(|nodes| nodes.members().len() > 1);
+    let plan = Plan { has_other_members, ..questions::make_plan(matches, &current, &machine, is_new)? };
     block_on(async {
         checks::check_name(&plan).await?;
         let (was_running, backup_to) = (service.is_running(), backups::prepare(&plan, &mut service)?);
@@ -48,13 +55,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
         let (nodes, mut warnings) = match applied {
             Ok(applied) => applied,
             Err(error) => {
-                // The other members count on a node that has joined, so it must go on.
-                let has_joined = is_new && plan.join.is_some() && read_identity(service.data())?.is_some();
-                match has_joined {
-                    true => {
-                        service.enable().map(|()| progress("This node has joined. Run setup again, without --join."))?
-                    }
-                    false => roll_back(&file, &mut service, was_running).await?,
+                if is_new && plan.join.is_some() && keep_if_joined(&mut service).await? {
+                    progress("This node has joined. Run setup again, without --join.");
+                } else {
+                    roll_back(&file, &mut service, was_running).await?;
                 }
                 return Err(error);
             }
@@ -62,7 +66,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
         service.enable()?;
         let backups = backups::schedule(&plan, backup_to, &service, &nodes).await;
         let backups_line = backups.as_deref().unwrap_or("FAILED: see below");
-        warnings.extend(service.warning());
+        warnings.extend(plan.warning(&current).into_iter().chain(service.warning()));
         print_stdout(&summary::text(&plan, &service, &nodes, backups_line, &warnings).await?)?;
         backups.map(drop)
     })
@@ -76,6 +80,13 @@ async fn apply(
     file: &mut ConfigFile,
     service: &mut Service,
 ) -> Result<(KnownNodes, Vec<String>), StartError> {
+    // Sign-up closes before the node becomes reachable, if it can run as it is. A killed setup could otherwise leave it open.
+    if plan.join.is_none()
+        && Site::of(current).is_none()
+        && (checks::is_serving(service.data()).await || service.restart(None).await.is_ok())
+    {
+        let _ = require_invites(&KnownNodes::read(service.data())?).await;
+    }
     let has_changed = file.change(&plan.settings(current, machine))?;
     if has_changed || service.needs_restart() || !checks::is_serving(service.data()).await {
         progress("Starting the node…");
@@ -83,7 +94,7 @@ async fn apply(
     }
     let nodes = KnownNodes::read(service.data())?;
     if plan.join.is_none() {
-        set_policy(&nodes, ("sign_ups", "invited"), "open").await?;
+        require_invites(&nodes).await?;
     } else if plan.relay.is_none()
         && cluster_relays(&nodes).await?
         && file.change(&[("relay", Some("on".to_owned()))])?
@@ -97,6 +108,10 @@ async fn apply(
     Ok((nodes, warnings))
 }
 
+async fn require_invites(nodes: &KnownNodes) -> Result<(), StartError> {
+    set_policy(nodes, ("sign_ups", "invited"), "open").await
+}
+
 /// Changes an entry of the policy, unless the operator has chosen a value or it differs from `untouched`.
 async fn set_policy(nodes: &KnownNodes, change: (&str, &str), untouched: &str) -> Result<(), StartError> {
     if hosting::change_policy(nodes, &[])
@@ -105,6 +120,7 @@ async fn set_policy(nodes: &KnownNodes, change: (&str, &str), untouched: &str) -
         .any(|it| it.name == change.0 && it.is_default && it.value == untouched)
     {
         hosting::change_policy(nodes, &[change]).await?;
+        progress(&format!("The cluster's policy now has {}={}.", change.0, change.1));
     }
     Ok(())
 }
@@ -118,6 +134,18 @@ async fn cluster_relays(nodes: &KnownNodes) -> Result<bool, StartError> {
     Ok(false)
 }
 
+/// Returns whether the node has joined. The other members then count on it, so it must go on.
+async fn keep_if_joined(service: &mut Service) -> Result<bool, StartError> {
+    if read_identity(service.data())?.is_none() {
+        service.stop().await?;
+        if read_identity(service.data())?.is_none() {
+            return Ok(false);
+        }
+        service.restart(None).await?;
+    }
+    service.enable().map(|()| true)
+}
+
 async fn roll_back(file: &ConfigFile, service: &mut Service, was_running: bool) -> Result<(), StartError> {
     // The node goes first, since it stores its settings while it starts.
     if service.was_restarted() {
@@ -126,11 +154,17 @@ async fn roll_back(file: &ConfigFile, service: &mut Service, was_running: bool) 
     file.restore()?;
     if was_running && service.was_restarted() {
         progress("Setup failed. Starting the node with its earlier settings…");
-        if let Err(error) = service.restart(None).await {
-            progress(&format!("That failed too: {error}"));
+        tokio::select! {
+            biased;
+            started = tokio::time::timeout(ROLLBACK_TIMEOUT, service.restart(None)) => match started {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => progress(&format!("That failed too: {error}")),
+                Err(_) => progress("It runs, but is not ready yet."),
+            },
+            () = interrupted() => {}
         }
     } else {
-        progress("Setup failed, and the settings are as they were.");
+        progress("Setup failed, and the node's settings are as they were.");
     }
     Ok(())
 }

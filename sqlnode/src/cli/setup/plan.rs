@@ -43,6 +43,7 @@ pub(super) struct Plan {
     pub(super) email: Option<String>,
     pub(super) backup_to: Option<String>,
     pub(super) skips_check: bool,
+    pub(super) has_other_members: bool,
 }
 
 pub(super) struct Machine {
@@ -85,6 +86,16 @@ impl Plan {
         self.site.as_ref().is_some_and(|site| site.case == Case::Public) && !keeps_files
     }
 
+    pub(super) fn warning(&self, current: &NodeConfig) -> Option<String> {
+        let before = Site::of(current)?.url;
+        (self.site.as_ref()?.url != before).then(|| {
+            format!(
+                "The address was {before}. Browsers keep keys, history and passkeys under it, and start as new devices at the \
+                 new one. To undo this, run setup with the earlier address."
+            )
+        })
+    }
+
     pub(super) fn push_contact(&self) -> Option<String> {
         self.email.clone().or_else(|| Some(self.site.as_ref().filter(|site| site.case != Case::Lan)?.url.to_string()))
     }
@@ -114,8 +125,11 @@ impl Plan {
             _ => (machine.any, site.url.port).into(),
         });
         let origin = text(site.url.to_string().trim_end_matches('/'));
-        let mut changes =
-            vec![("web", text(&listen.to_string())), ("web_url", origin.clone()), ("one_address", text("yes"))];
+        let mut changes = vec![("web", text(&listen.to_string())), ("web_url", origin.clone())];
+        // Devices of earlier releases can't pass a proxy, so a node that has announced its own port keeps doing so.
+        if current.access.one_address.is_none() && (site.case != Case::Proxy || current.grpc.ip().is_loopback()) {
+            changes.push(("one_address", text("yes")));
+        }
         changes.push(("lan_ca", text("yes").filter(|_| site.case == Case::Lan)));
         if self.uses_acme(current) {
             let authority = self.acme.clone().or(text("letsencrypt").filter(|_| current.web.acme.is_none()));
@@ -128,8 +142,17 @@ impl Plan {
         if self.trusted_proxies.is_none() && (!was_like || current.access.trusted_proxies.is_empty()) {
             changes.push(("trusted_proxies", text("127.0.0.1,::1").filter(|_| site.case == Case::Proxy)));
         }
-        // Passkeys belong to one name, which all nodes share.
-        if self.join.is_none() && before.is_none_or(|before| before.url != site.url) {
+        // Passkeys belong to one name, which all nodes share, and which the operator may have chosen.
+        let follows_site = current.passkey_origin.as_ref().is_none_or(|origin| {
+            before.as_ref().is_some_and(|before| {
+                before.url.to_string().trim_end_matches('/').parse().ok().as_ref() == Some(origin)
+            })
+        });
+        if self.join.is_none()
+            && !self.has_other_members
+            && follows_site
+            && before.is_none_or(|before| before.url != site.url)
+        {
             changes.push(("passkey_origin", origin.filter(|_| site.url.host.parse::<IpAddr>().is_err())));
         }
         changes
@@ -165,6 +188,9 @@ mod tests {
             assert_eq!((Site::of(&config).as_ref(), config.pg_connections_max), (Some(second), 7), "{text}");
             assert_eq!(config.access.trusted_proxies.is_empty(), second.case != Case::Proxy, "{text}");
             assert_eq!(apply(&text, second), text);
+            assert_eq!(config.passkey_origin.is_some(), second.url.host == "a.example", "{text}");
+            let chosen = "one_address = \"no\"\npasskey_origin = \"https://b.example\"\n";
+            assert!(apply(&apply(chosen, first), second).contains(chosen));
         }
     }
 }

@@ -110,6 +110,7 @@ pub(super) fn make_plan(
         email: text("email"),
         backup_to: text("backup-to").map(|to| if to == "off" || to.contains("://") { to } else { absolute(to) }),
         skips_check: matches.get_flag("skip-check"),
+        has_other_members: false,
     };
     let mut member = text("join").map(|text| parse_member(&text)).transpose().map_err(usage_error)?;
     let is_given = |id: &clap::Id| {

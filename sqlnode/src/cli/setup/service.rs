@@ -24,6 +24,7 @@ const UNIT: &str = "rockpool-node";
 /// The unit reads its environment from this file.
 const JOIN_FILE: &str = "/run/rockpool-node.join";
 const DROP_IN: &str = "/etc/systemd/system/rockpool-node.service.d/setup.conf";
+const CREDENTIAL_PREFIXES: [&str; 5] = ["AWS_", "PGPASS", "PGSSL", "ROCKPOOL_STORE", "ROCKPOOL_TURN_SECRET"];
 /// A node that joins may first have to fetch all data.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -78,6 +79,17 @@ impl Service {
             output_of(Command::new(this_program()?.with_file_name("rockpool-nodectl")).arg("prepare"))?;
         }
         Ok(Service { data, is_systemd, is_unit_changed: false, was_restarted: false, child: None })
+    }
+
+    /// Keeps a second setup out until the result is dropped.
+    pub(super) fn lock(&self) -> Result<File, StartError> {
+        let folder = File::open(&self.data).map_err(StartError::io("open", &self.data))?;
+        match folder.try_lock() {
+            Err(fs::TryLockError::WouldBlock) => {
+                Err(StartError::Unfinished("another setup is running for this node".into()))
+            }
+            _ => Ok(folder),
+        }
     }
 
     pub(super) fn data(&self) -> &Path {
@@ -146,6 +158,21 @@ impl Service {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
+    }
+
+    /// Refuses to take over a node that has credentials in its environment, unless they can be passed on.
+    pub(super) fn check_environment(&self) -> Result<(), StartError> {
+        let Some(holder) = self.lock_holder().filter(|_| !self.is_systemd) else { return Ok(()) };
+        let variables = fs::read(format!("/proc/{}/environ", holder.as_raw_nonzero())).unwrap_or_default();
+        let variables = String::from_utf8_lossy(&variables);
+        let names = variables.split('\0').filter_map(|variable| Some(variable.split_once('=')?.0));
+        let is_credential = |name: &str| CREDENTIAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        match Vec::from_iter(names.filter(|name| is_credential(name) && std::env::var_os(name).is_none())).join(", ") {
+            missing if missing.is_empty() => Ok(()),
+            missing => Err(StartError::Unfinished(format!(
+                "the running node has {missing} in its environment, which a restart would lose. Set that for setup too"
+            ))),
+        }
     }
 
     /// Returns the process in the lock file, if it has that file open. In a container its number means another.

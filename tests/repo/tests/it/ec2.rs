@@ -33,25 +33,19 @@ fn listen_port<'a>(node: &'a str, setting: &str) -> Result<&'a str> {
 
 #[test]
 fn security_groups_open_exactly_the_configured_ports() -> Result<()> {
-    let (page, node, services) = (read("ec2.md")?, read("ec2/node.yaml")?, read("ec2/services.yaml")?);
+    let (page, node) = (read("ec2.md")?, read("ec2/node.yaml")?);
     let rules: BTreeSet<String> = after(&page, "allow ")
         .into_iter()
         .map(|rule| rule.split('#').next().unwrap_or(rule).trim().replace(['"', '$'], ""))
         .collect();
-    let (min_port, max_port) = (only_after(&services, "min-port=")?, only_after(&services, "max-port=")?);
-    let mut expected = BTreeSet::from([
+    let expected = BTreeSet::from([
         "nodes tcp 22 --cidr admin_cidr".to_owned(),
         "services tcp 22 --cidr admin_cidr".to_owned(),
-        format!("nodes tcp {} --cidr 0.0.0.0/0", listen_port(&node, "grpc")?),
-        format!("nodes udp {} --cidr 0.0.0.0/0", listen_port(&node, "stun")?),
+        "nodes tcp 443 --cidr 0.0.0.0/0".to_owned(),
+        "nodes udp 3478 --cidr 0.0.0.0/0".to_owned(),
+        "nodes tcp 7400 --source-group nodes".to_owned(),
         format!("nodes tcp {} --source-group services", listen_port(&node, "http")?),
-        format!("services udp {min_port}-{max_port} --cidr 0.0.0.0/0"),
     ]);
-    for url in only_after(&node, "ice_servers = ")?.trim_matches('"').split(' ') {
-        let (address, protocol) = url.split_once("?transport=").unwrap_or((url, "udp"));
-        let (_, port) = address.split_once("@RELAY_IP@:").with_context(|| format!("{url} is not at the relay"))?;
-        expected.insert(format!("services {protocol} {port} --cidr 0.0.0.0/0"));
-    }
     assert_eq!(rules, expected);
     Ok(())
 }
@@ -59,9 +53,6 @@ fn security_groups_open_exactly_the_configured_ports() -> Result<()> {
 #[test]
 fn user_data_names_the_pages_private_addresses() -> Result<()> {
     let (page, node, services) = (read("ec2.md")?, read("ec2/node.yaml")?, read("ec2/services.yaml")?);
-    let relay = private_address(&page, "services")?;
-    assert_eq!(only_after(&services, "external-ip=")?, format!("@PUBLIC_IP@/{relay}"));
-    assert_eq!(only_after(&services, "listening-ip=")?, relay);
     let target = |host| Ok(format!("{}:{}", private_address(&page, host)?, listen_port(&node, "http")?));
     let targets = ["node1", "node2", "node3"].into_iter().map(target).collect::<Result<Vec<String>>>()?;
     assert_eq!(serde_json::from_str::<Vec<String>>(only_after(&services, "- targets: ")?)?, targets);
@@ -69,8 +60,8 @@ fn user_data_names_the_pages_private_addresses() -> Result<()> {
 }
 
 #[test]
-fn both_coturn_recipes_have_the_same_restrictions() -> Result<()> {
-    let (general, ec2) = (read("turn.md")?, read("ec2/services.yaml")?);
+fn coturn_recipe_has_its_restrictions() -> Result<()> {
+    let general = read("turn.md")?;
     let options = [
         "use-auth-secret",
         "no-tcp-relay",
@@ -82,7 +73,6 @@ fn both_coturn_recipes_have_the_same_restrictions() -> Result<()> {
     ];
     for option in options {
         assert!(!after(&general, option).is_empty(), "turn.md lacks {option}");
-        assert_eq!(after(&general, option), after(&ec2, option), "{option}");
     }
     assert_eq!(only_after(&general, "external-ip=")?, "PUBLIC_ADDRESS/PRIVATE_ADDRESS");
     Ok(())
@@ -95,7 +85,7 @@ fn user_data_fits_ec2_and_takes_only_public_parameters() -> Result<()> {
         assert!(text.starts_with("#cloud-config\n"), "cloud-init would ignore {name}");
         assert!(text.len() < 16_000, "{name} is too large for user data");
         for parameter in text.split('@').skip(1).step_by(2) {
-            assert!(["HOST", "PUBLIC_IP", "RELAY_IP"].contains(&parameter), "{name} has the parameter {parameter}");
+            assert!(["HOST", "PUBLIC_IP"].contains(&parameter), "{name} has the parameter {parameter}");
         }
     }
     Ok(())

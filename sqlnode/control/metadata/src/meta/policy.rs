@@ -138,6 +138,9 @@ pub fn change(tx: &mut Tx<'_>, PolicyChange { name, value }: &PolicyChange) -> R
     let Some(value) = value else { return Ok(()) };
     let value = entry.kind.normalize(rockpool_text::trim(value));
     let value = value.map_err(|expected| invalid(format!("{} must be {expected}", entry.name)))?;
+    if entry.name == SIGN_UPS.name {
+        sign_up_rule::forget_before_restore(tx)?;
+    }
     let sql = "INSERT INTO meta.policy (name, value) VALUES ($1, $2)";
     tx.execute(sql, &[Value::text(entry.name), Value::text(&value)]).map(drop)
 }

@@ -38,8 +38,23 @@ pub fn strictest(rules: &[SignUpRule]) -> SignUpRule {
 
 /// Returns the rule at a node that has `setting`.
 pub fn in_force(tx: &mut Tx<'_>, setting: Option<SignUpRule>) -> Result<SignUpRule, DbError> {
-    let given = Vec::from_iter(policy::SIGN_UPS.text(tx)?.as_deref().map(parse_stored).into_iter().chain(setting));
-    if given.is_empty() { strictest_of_nodes(tx) } else { Ok(strictest(&given)) }
+    match (policy::SIGN_UPS.text(tx)?.as_deref().map(parse_stored), setting) {
+        (policy, Some(setting)) => Ok(strictest(&[policy.unwrap_or(setting), setting])),
+        (Some(policy), None) => Ok(strictest(&[policy, strictest_before_restore(tx)?])),
+        (None, None) => strictest_of_nodes(tx),
+    }
+}
+
+fn strictest_before_restore(tx: &mut Tx<'_>) -> Result<SignUpRule, DbError> {
+    let latest = uuid(&restore::latest_id(tx)?);
+    let rows = tx.query("SELECT who FROM meta.node_sign_ups WHERE restore_id <> $1", &[latest])?;
+    Ok(strictest(&rows.iter().map(|row| row.text(0).map(parse_stored)).collect::<Result<Vec<_>, _>>()?))
+}
+
+/// Forgets the settings that nodes had before a restore, since the operator has now decided anew.
+pub(super) fn forget_before_restore(tx: &mut Tx<'_>) -> Result<(), DbError> {
+    let latest = uuid(&restore::latest_id(tx)?);
+    tx.execute("DELETE FROM meta.node_sign_ups WHERE restore_id <> $1", &[latest]).map(drop)
 }
 
 pub(super) fn strictest_of_nodes(tx: &mut Tx<'_>) -> Result<SignUpRule, DbError> {

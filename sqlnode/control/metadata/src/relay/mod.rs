@@ -27,6 +27,7 @@ use tokio::time::{Duration, Instant, sleep, sleep_until};
 use tonic::transport::Channel;
 
 use crate::ice::IceServer;
+use crate::log_targets;
 pub(crate) use pipes::{Chunks, PipeName};
 
 /// The packets that may wait for the UDP socket, or for another node.
@@ -155,7 +156,7 @@ async fn send_to_node(channel: Channel, datagrams: mpsc::Receiver<ForwardedDatag
         let shared = Arc::clone(&queue);
         let datagrams = stream::poll_fn(move |cx| shared.lock().poll_recv(cx));
         if let Err(status) = node.datagrams(datagrams.take_until(sleep(FORWARDING_CALL_LENGTH))).await {
-            tracing::debug!(%status, "relayed datagrams can't be passed to another node");
+            tracing::debug!(target: log_targets::RELAY, %status, "relayed datagrams can't be passed to another node");
             sleep(FORWARDING_RETRY_DELAY).await;
             queue.lock().close();
         }

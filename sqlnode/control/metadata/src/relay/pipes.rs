@@ -3,7 +3,7 @@
 //! Each call's response reads from the other call's request. So nothing is queued here, and a slow reader slows the writer.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +19,9 @@ use super::Relay;
 /// How long the first end waits for the second.
 const MEETING_TIMEOUT: Duration = Duration::from_secs(15);
 const ENDS_PER_ACCOUNT_MAX: usize = 128;
-const ENDS_MAX: usize = 4_096;
+/// An end that is forwarded to another node can fill HTTP/2 windows of 2 MiB, so all together get half of the memory.
+static ENDS_MAX: LazyLock<usize> =
+    LazyLock::new(|| (rockpool_os::memory::total_bytes().unwrap_or(u64::MAX) >> 22).clamp(32, 4_096) as usize);
 /// What each chunk is charged beyond its data, for its headers.
 const CHUNK_OVERHEAD_BYTES: usize = 32;
 /// The longest pause before the quota is asked again, which the operator may have raised.
@@ -68,7 +70,8 @@ impl Relay {
     /// Counts a device's end of a pipe, and slows its chunks to the quota in its latest grant.
     pub(crate) fn meter(self: &Arc<Self>, chunks: Chunks, grant: watch::Receiver<Grant>) -> Result<Chunks, Status> {
         let (mut pipes, account) = (self.pipes.lock(), grant.borrow().account);
-        if pipes.count() >= ENDS_MAX || pipes.ends.get(&account).is_some_and(|count| *count >= ENDS_PER_ACCOUNT_MAX) {
+        let share = ENDS_PER_ACCOUNT_MAX.min(*ENDS_MAX / 2);
+        if pipes.count() >= *ENDS_MAX || pipes.ends.get(&account).is_some_and(|count| *count >= share) {
             return Err(Status::resource_exhausted("The relay carries too many links. Try again later."));
         }
         *pipes.ends.entry(account).or_default() += 1;

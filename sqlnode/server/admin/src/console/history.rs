@@ -25,6 +25,8 @@ pub(super) const SAMPLE_INTERVAL_SECONDS: i64 = 10;
 const SAMPLES_RETAINED: i64 = 24 * 60 * 60 / SAMPLE_INTERVAL_SECONDS;
 /// Maximum points in a plot. Over longer periods each point aggregates several samples.
 const PLOT_POINTS_MAX: i64 = 360;
+/// Samples are written this many at a time, because each write costs the disk a whole page.
+const SAMPLES_PER_WRITE: usize = 60;
 const CHECKSUM_BYTES: usize = 8;
 const RECORD_BYTES: usize = record_bytes(SERIES.len());
 /// The number of series in the records of earlier releases. New series go at the end.
@@ -149,6 +151,7 @@ pub(super) struct Plots {
 
 pub(super) struct History {
     ring: Mutex<Vec<Option<Sample>>>,
+    unsaved: Mutex<Vec<Sample>>,
     file: Option<File>,
 }
 
@@ -165,22 +168,32 @@ impl History {
         ring.resize(SAMPLES_RETAINED as usize, None);
         let mut earlier: Vec<_> = bytes.chunks(record_bytes(EARLIER_SERIES)).filter_map(Sample::decode).collect();
         earlier.retain(|sample| ring[ring_index(sample.step)].is_none_or(|known| known.step < sample.step));
-        let history = History { ring: Mutex::new(ring), file: file.ok() };
+        let history = History { ring: Mutex::new(ring), unsaved: Mutex::default(), file: file.ok() };
         for sample in earlier {
             history.add_sample(sample);
         }
+        history.save();
         history
     }
 
     /// Stores a sample. May block on disk I/O.
     pub(super) fn add_sample(&self, sample: Sample) {
-        let slot = ring_index(sample.step);
-        if let Some(file) = &self.file
-            && let Err(error) = file.write_all_at(&sample.encode(), (slot * RECORD_BYTES) as u64)
-        {
-            tracing::debug!(target: log_target!(), %error, "a sample is kept in memory only");
+        self.ring.lock()[ring_index(sample.step)] = Some(sample);
+        self.unsaved.lock().push(sample);
+        if self.unsaved.lock().len() >= SAMPLES_PER_WRITE {
+            self.save();
         }
-        self.ring.lock()[slot] = Some(sample);
+    }
+
+    /// Writes the samples that the file lacks. May block on disk I/O.
+    pub(super) fn save(&self) {
+        for sample in self.unsaved.lock().drain(..) {
+            if let Some(file) = &self.file
+                && let Err(error) = file.write_all_at(&sample.encode(), (ring_index(sample.step) * RECORD_BYTES) as u64)
+            {
+                tracing::debug!(target: log_target!(), %error, "a sample is kept in memory only");
+            }
+        }
     }
 
     /// Returns the plot data for the last `seconds` before `now`.
@@ -215,6 +228,8 @@ mod tests {
         for step in (0..=last).filter(|step| *step != last - 1) {
             history.add_sample(Sample { step, values: [(step % 24) as f32; SERIES.len()] });
         }
+        assert_eq!(history.unsaved.lock().len(), 47, "samples are written in batches");
+        history.save();
         history.file.unwrap().write_all_at(b"torn", (ring_index(last - 3) * RECORD_BYTES + 20) as u64).unwrap();
         assert_eq!(path.metadata().unwrap().len(), SAMPLES_RETAINED as u64 * RECORD_BYTES as u64);
 

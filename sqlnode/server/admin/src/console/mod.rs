@@ -107,6 +107,7 @@ impl Console {
     /// Updates the metrics and their history until `stop`, even when the console is not open.
     pub async fn run_metrics_sampler(self: Arc<Self>, stop: CancellationToken) {
         stop.run_until_cancelled(self.sample_history_forever()).await;
+        let _ = tokio::task::spawn_blocking(move || self.history.save()).await;
     }
 
     /// Updates the usage counts until `stop`. They have their own task because counting can be slow.

@@ -21,6 +21,7 @@ use rockpool_proto::operations::v1::hosting_server::{Hosting, HostingServer};
 use rockpool_proto::operations::v1::{
     Empty, OverviewReply, PolicyChange, PolicyChanges, PolicyReply, PolicyValue, SecretLink, SignUpInviteRequest,
 };
+use rockpool_runtime::VERSION_8;
 use tonic::{Code, Request, Response, Status};
 
 /// How long the overview waits for the database, and a member for another's overview twice that.
@@ -100,13 +101,16 @@ impl HostingService {
 
     pub(crate) async fn apply_policy(&self, changes: &[PolicyChange]) -> Result<Vec<PolicyValue>, Status> {
         for member in self.members.all().iter().filter(|_| !changes.is_empty()) {
-            if let Some(Err(status)) = self.overview_of(member.node_id).await
-                && status.code() == Code::Unimplemented
-            {
-                let text =
-                    format!("{} runs an earlier release, which would ignore the policy; upgrade it", member.node_id);
-                return Err(Status::failed_precondition(text));
-            }
+            let what = match self.overview_of(member.node_id).await {
+                Some(Ok(_)) => continue,
+                Some(Err(status)) if status.code() == Code::Unimplemented => "runs",
+                _ if member.node_id == self.members.own().node_id => continue,
+                _ if self.node.cluster_version().is_none_or(|version| version >= VERSION_8) => continue,
+                _ => "does not answer, and may run",
+            };
+            let text =
+                format!("{} {what} an earlier release, which would ignore the policy; upgrade it", member.node_id);
+            return Err(Status::failed_precondition(text));
         }
         let applied = self.backend().transaction(|tx| {
             changes.iter().try_for_each(|change| policy::change(tx, change))?;

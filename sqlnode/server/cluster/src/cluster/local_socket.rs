@@ -9,6 +9,8 @@ use rockpool_proto::NodeId;
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
+const SYSTEM_UID_MAX: u32 = 999;
+
 fn name(node: NodeId, address: &str) -> String {
     format!("\0rockpool-node/{node}/{:.32}", blake3::hash(address.as_bytes()).to_hex())
 }
@@ -24,11 +26,13 @@ pub(super) async fn connect(
     address: &str,
     timeout: Duration,
 ) -> io::Result<Either<UnixStream, TcpStream>> {
-    // Any user can take such a name, and must not cut a node off by that. Root runs commands for the node's user.
+    // Any user can take such a name, and must not cut a node off by that. Root runs commands for the service's user.
     let me = rustix::process::geteuid();
     if let Some(caller) = caller
         && let Ok(socket) = UnixStream::connect(name(caller, address)).await
-        && socket.peer_cred().is_ok_and(|listener| me.is_root() || listener.uid() == me.as_raw())
+        && socket
+            .peer_cred()
+            .is_ok_and(|listener| (me.is_root() && listener.uid() <= SYSTEM_UID_MAX) || listener.uid() == me.as_raw())
     {
         return Ok(Either::Left(socket));
     }

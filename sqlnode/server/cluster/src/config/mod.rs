@@ -138,7 +138,13 @@ impl Default for Config {
             pg_connections_max: 512,
             sql_memory: None,
             statement_timeout: Duration::ZERO,
-            staging: Default::default(),
+            staging: {
+                let full = rockpool_runtime::StagingLimits::default();
+                rockpool_runtime::StagingLimits::new(
+                    rockpool_os::memory::budgeted(full.buffer_bytes),
+                    full.disk_bytes_max,
+                )
+            },
             leases: true,
             idle_in_transaction_timeout: Duration::from_secs(600),
             keep_versions: Duration::from_secs(600),

@@ -160,7 +160,10 @@ impl GrpcServer {
             local: None,
             table,
             admission: AdmissionControl::new("gRPC", limits),
-            uploads: UploadTracker::new(INCOMPLETE_REQUESTS_BYTES_MAX, REQUEST_OVERHEAD_BYTES),
+            uploads: UploadTracker::new(
+                rockpool_os::memory::budgeted(INCOMPLETE_REQUESTS_BYTES_MAX),
+                REQUEST_OVERHEAD_BYTES,
+            ),
             timeouts: ClientTimeouts::default(),
             links: None,
         })

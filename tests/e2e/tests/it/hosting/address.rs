@@ -59,7 +59,7 @@ fn devices_work_through_a_reverse_proxy_and_still_verify_the_cluster() -> Result
     ann.must(&["pool", "create", "reef"])?;
     let bob = sign_up_by(folder, "bob", &ann.must(&["pool", "invite", "reef"])?.to_string())?;
     let _anns = ann.open("reef")?;
-    bob.open("reef")?.wait_linked("Ann")?;
+    bob.open("reef")?.wait_linked("ann")?;
 
     node.kill9()?;
     assert_fails(bob.must(&["whoami"]), "502 Bad Gateway: the node behind it is down");
@@ -72,6 +72,6 @@ fn commands_work_on_a_host_that_cannot_reach_its_advertised_address() -> Result<
     let node = start(&folder.path().join("node"), &["--advertise", &mapped])?;
     assert!(run(&node, &["invite"])?.contains(&format!("cluster={mapped}/")));
     assert_eq!(node.status()?["members"][0]["role"], "leader");
-    run(&node, &["accounts", "ls"])?;
+    run(&node, &["token"])?;
     run(&node, &["backup", "--to", &folder.path().join("backup").to_string_lossy()]).map(drop)
 }

@@ -28,7 +28,13 @@ fn neither_a_new_node_nor_a_restore_opens_closed_sign_ups() -> Result<()> {
 
     run(&first, &["policy", "sign_ups=open"])?;
     assert_fails(sign_up(folder, &first, "ann"), "No new accounts");
-    sign_up(folder, &second, "bob")
+    sign_up(folder, &second, "bob")?;
+
+    let again = tempfile::tempdir()?;
+    let restored = restore(again.path(), &first)?;
+    assert_fails(sign_up(folder, &restored, "max"), "No new accounts");
+    run(&restored, &["policy", "sign_ups=open"])?;
+    sign_up(folder, &restored, "cid")
 }
 
 #[test]

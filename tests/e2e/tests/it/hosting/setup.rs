@@ -30,10 +30,16 @@ fn setup_takes_over_a_node_and_a_failed_change_leaves_it_working() -> Result<()>
     assert_fails(run(&node, &["setup", "--lan", &node.web]), "add --relay on or --relay off");
     assert_fails(run(&node, &["setup", "--public", "10.0.0.1", "--relay", "on", "--agree-terms"]), "use --lan");
 
+    let other = fs::File::open(&node.data)?;
+    other.lock()?;
+    assert_fails(run(&node, &["setup"]), "another setup");
+    other.unlock()?;
+
     let printed = run(&node, &["setup", "--lan", &node.web, "--listen", &node.web, "--relay", "on"])?;
     for line in ["relay        on", "sign-ups     invited", "backups      to ", "#login=", "█"] {
         assert!(printed.contains(line), "{line}: {printed}");
     }
+    assert!(fs::read_to_string(&node.log)?.contains("policy.change"), "sign-up closed before the new address opened");
     assert!(http_get(&node.web, "/")?.1.contains("Download the certificate"));
     let ann = sign_up_by(folder, "ann", &printed)?;
     assert_eq!(ann.must(&["server", "show"])?["addresses"], serde_json::json!([node.web]));
