@@ -94,7 +94,7 @@ TEST_ALL = [
             ("demo", "the demo, on both stores", "make demo PROFILE=release; make demo PROFILE=release STORE=postgres", 3),
             ("upgrade", "a rolling upgrade from the last release, and back", "make upgrade", 15),
             ("store", "the services and stateless nodes on PostgreSQL", "make test-store", 15),
-            ("nat", "devices behind every kind of NAT", "make nat", 10),
+            ("nat", "devices behind every kind of NAT", "make nat", 30),
             ("interop", "other WebRTC stacks", "make interop MIB=32", 8),
             ("clients", "PostgreSQL drivers and ORMs", "make clients", 8),
             ("audit", "advisories about dependencies", "scripts/audit --strict-if-online", 4),

@@ -22,7 +22,7 @@ impl Download {
         let Ok(Some(from)) = old.open_parent_folder(old_item, IfMissing::Skip) else { return false };
         from.symlink_metadata(&old_name).is_ok_and(|found| found.is_file() && found.len() == item.size_bytes())
             && matches!(self.open_parent_folder(item, IfMissing::Make), Ok(Some(to))
-                if rockpool_os::retry_while_held(|| from.rename(old_name, &to, name)).is_ok())
+                if rockpool_os::retry_while_held(|| from.rename(&old_name, &to, &name)).is_ok())
     }
 
     /// Fills an item's `.part` file from a local file. Returns whether that had the item's content. The caller syncs.
