@@ -112,6 +112,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
             "ADDR" => "`HOST:PORT`",
             "ADDR|off" => "`HOST:PORT` or `off`",
             "HOST" => "host name or IP address",
+            "NETWORKS" => "IP addresses or networks, separated by commas",
             "URL" => "URL",
             "URL|embedded" => "URL or `embedded`",
             "URLS" => "URLs separated by spaces or commas",

@@ -153,6 +153,9 @@ fn password_only_login_revokes_and_the_next_save_rotates() -> Result<()> {
 fn device_that_the_cluster_does_not_know_keeps_its_keys() -> Result<()> {
     let fixture = Fixture::new()?;
     let mut at_phone = fixture.phone.open(POOL)?;
+    // A pool opens before its stream does.
+    at_phone
+        .wait_for("the cluster", DEADLINE, |event| event["connected"] == true || event["cluster_connected"] == true)?;
     // The coordinator ends the stream of a device that the tables lack with the same reason as a revoked one's.
     let phone = "device_id IN (SELECT device_id FROM meta.devices WHERE name = 'phone')";
     let tables = ["presence_intervals", "presence", "sessions", "exchange_keys", "devices"];
