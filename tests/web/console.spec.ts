@@ -170,7 +170,7 @@ test("a one-time link opens the first page, where the operator sets the policy a
   await expect(page.getByText("People need an invite")).toBeVisible();
   await press(page, "Change relay_bytes");
   await page.getByLabel("What an account may send").fill("2048 MB");
-  await press(page, "Save");
+  await page.getByRole("button", { name: "Save", exact: true }).click();
   await expect(rows(page, "Policy", "What an account may send")).toContainText("2GB");
   await inspect(page, "home");
   await press(page, "Invite somebody");
