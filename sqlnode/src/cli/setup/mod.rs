@@ -83,7 +83,7 @@ async fn apply(
     // Sign-up closes before the node becomes reachable, if it can run as it is. A killed setup could otherwise leave it open.
     if plan.join.is_none()
         && Site::of(current).is_none()
-        && (checks::is_serving(service.data()).await || service.restart(None).await.is_ok())
+        && (checks::is_serving(service.data()).await || start_privately(plan, file, service).await.is_ok())
     {
         let _ = require_invites(&KnownNodes::read(service.data())?).await;
     }
@@ -106,6 +106,14 @@ async fn apply(
         set_policy(&nodes, ("push_contact", &contact), "").await?;
     }
     Ok((nodes, warnings))
+}
+
+/// Starts the node without its web port, to which a proxy may lead already.
+async fn start_privately(plan: &Plan, file: &mut ConfigFile, service: &mut Service) -> Result<(), StartError> {
+    if plan.site.is_some() {
+        file.change(&[("web", Some("off".to_owned()))])?;
+    }
+    service.restart(None).await
 }
 
 async fn require_invites(nodes: &KnownNodes) -> Result<(), StartError> {
