@@ -57,7 +57,7 @@ async fn measure_cluster(
     if servers.is_empty() {
         *servers = IceServer::from_wire(cluster.ice_servers().await?);
     }
-    found.has_pipes = cluster.has_relay().await.unwrap_or(false);
+    (found.has_pipes, found.relay_shortage) = cluster.check_relay().await.unwrap_or_default();
     found.is_cluster_remote = LanScope::for_cluster(&home.must_server()?.addresses) != LanScope::Loopback;
     found.upload_mbit_per_s = Some(connection::mbit_per_s(&cluster, Direction::Up).await?);
     found.download_mbit_per_s = Some(connection::mbit_per_s(&cluster, Direction::Down).await?);

@@ -29,6 +29,8 @@ pub(super) struct Measurements {
     pub(super) is_cluster_remote: bool,
     /// Whether the cluster relays over its own connection, which needs no TURN allocation.
     pub(super) has_pipes: bool,
+    /// What the node says if an allowance of its relay is used up.
+    pub(super) relay_shortage: Option<String>,
     /// The devices that the open pool cannot link to.
     pub(super) unreachable: Vec<UnreachableDevice>,
 }
@@ -233,6 +235,11 @@ fn describe_nat(nat: Nat) -> (&'static str, &'static str) {
 }
 
 fn check_relay(found: &Measurements, working: &[&str]) -> Check {
+    let purpose = "carries encrypted packets where there is no other way";
+    if let Some(text) = &found.relay_shortage {
+        let text = text.replace(char::is_control, " ");
+        return new_check("relay", Verdict::Weak, text, purpose, "wait, or use a network that allows direct links");
+    }
     let failed = found.relays.iter().filter(|(carrier, _)| !working.contains(&carrier.name()));
     let failed = failed.filter_map(|(carrier, tried)| Some(format!("{}: {}", carrier.name(), tried.as_ref().err()?)));
     let ways = Vec::from_iter(working.iter().copied().chain(found.has_pipes.then_some("the cluster's connection")));
@@ -249,7 +256,7 @@ fn check_relay(found: &Measurements, working: &[&str]) -> Check {
             "the cluster offers no STUN or relay, so devices in other homes can't be reached".to_owned(),
         ),
     };
-    new_check("relay", verdict, text, "carries encrypted packets where there is no other way", ASK_FOR_RELAY)
+    new_check("relay", verdict, text, purpose, ASK_FOR_RELAY)
 }
 
 #[cfg(test)]

@@ -13,9 +13,18 @@ impl Cluster {
     /// Returns whether the cluster carries links between devices that reach nothing else.
     #[doc(hidden)]
     pub async fn has_relay(&self) -> Result<bool, ApiError> {
+        Ok(self.check_relay().await?.0)
+    }
+
+    /// Returns the same, and the node's words if an allowance is used up.
+    #[doc(hidden)]
+    pub async fn check_relay(&self) -> Result<(bool, Option<String>), ApiError> {
         self.call_idempotent(|channel, request| async move {
             let nothing = request.wrap_request(mpsc::channel(1).1);
-            Ok(unless_refused(self.transport_and_node().0.pipe(channel, nothing).await)?.is_some())
+            match self.transport_and_node().0.pipe(channel, nothing).await {
+                Err(status) if status.code() == Code::OutOfRange => Ok((true, Some(status.message().to_owned()))),
+                opened => Ok((unless_refused(opened)?.is_some(), None)),
+            }
         })
         .await
     }

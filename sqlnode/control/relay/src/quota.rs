@@ -2,13 +2,15 @@
 //!
 //! An account that has used up its allowance is slowed to the rate of the refill, so its messages still pass.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rockpool_base::{Rate, Time, TokenBucket};
 use rockpool_proto::AccountId;
 
 const DAY_SECONDS: u64 = 86_400;
+/// How long an allowance counts as used up after it has refused something.
+const USED_UP_FOR: Duration = Duration::from_secs(600);
 
 /// Permission to use the relay, with the operator's current limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,17 +25,19 @@ pub struct Quotas {
     /// The allowances of accounts, and under `None` that of the node.
     allowances: BTreeMap<Option<AccountId>, Allowance>,
     relayed_bytes: u64,
+    newly_used_up: BTreeSet<Option<AccountId>>,
 }
 
 struct Allowance {
     bytes_per_day: u64,
     bucket: TokenBucket,
+    used_up_until: Time,
 }
 
 impl Allowance {
     fn new(bytes_per_day: u64) -> Self {
         let rate = Rate::per_second(bytes_per_day, (bytes_per_day / DAY_SECONDS).max(1));
-        Self { bytes_per_day, bucket: TokenBucket::new(rate) }
+        Self { bytes_per_day, bucket: TokenBucket::new(rate), used_up_until: Time::default() }
     }
 
     fn used(&self, now: Time) -> u64 {
@@ -47,12 +51,32 @@ impl Quotas {
         let bytes = bytes as u64;
         let wait = self.bucket(now, Some(grant.account), grant.account_bytes_per_day).wait(now, bytes);
         if !wait.is_zero() {
+            self.note_refusal(now, Some(grant.account));
             return Err(wait);
         }
-        self.bucket(now, None, grant.node_bytes_per_day).try_take(now, bytes)?;
+        self.bucket(now, None, grant.node_bytes_per_day)
+            .try_take(now, bytes)
+            .inspect_err(|_| self.note_refusal(now, None))?;
         self.bucket(now, Some(grant.account), grant.account_bytes_per_day).take(now, bytes);
         self.relayed_bytes += bytes;
         Ok(())
+    }
+
+    /// Returns whether an account's allowance, or for `None` the node's, has lately held traffic back.
+    pub fn is_used_up(&self, now: Time, whose: Option<AccountId>) -> bool {
+        self.allowances.get(&whose).is_some_and(|allowance| now < allowance.used_up_until)
+    }
+
+    /// Returns each allowance once when it runs out.
+    pub fn poll_used_up(&mut self) -> Option<Option<AccountId>> {
+        self.newly_used_up.pop_first()
+    }
+
+    fn note_refusal(&mut self, now: Time, whose: Option<AccountId>) {
+        if !self.is_used_up(now, whose) {
+            self.newly_used_up.insert(whose);
+        }
+        self.allowances.entry(whose).and_modify(|allowance| allowance.used_up_until = now.after(USED_UP_FOR));
     }
 
     fn bucket(&mut self, now: Time, whose: Option<AccountId>, bytes_per_day: u64) -> &mut TokenBucket {
@@ -72,5 +96,21 @@ impl Quotas {
     /// Returns all bytes charged since the start.
     pub fn relayed_bytes(&self) -> u64 {
         self.relayed_bytes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn used_up_allowance_is_reported_once_and_until_it_is_raised() {
+        let (mut quotas, now, account) = (Quotas::default(), Time::default(), AccountId([1; 16]));
+        let grant = Grant { account, account_bytes_per_day: 1000, node_bytes_per_day: 9000 };
+        assert_eq!([600; 3].map(|bytes| quotas.try_charge(now, &grant, bytes).is_ok()), [true, false, false]);
+        assert_eq!([quotas.poll_used_up(), quotas.poll_used_up()], [Some(Some(account)), None]);
+        assert!(quotas.is_used_up(now, Some(account)) && !quotas.is_used_up(now, None));
+        assert!(quotas.try_charge(now, &Grant { account_bytes_per_day: 2000, ..grant }, 600).is_ok());
+        assert!(!quotas.is_used_up(now, Some(account)));
     }
 }

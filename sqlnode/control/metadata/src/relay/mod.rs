@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use rockpool_base::Time;
 use rockpool_proto::operations::v1::ForwardedDatagram;
 use rockpool_proto::operations::v1::forwarding_client::ForwardingClient;
-use rockpool_proto::{NodeId, PoolId};
+use rockpool_proto::{AccountId, NodeId, PoolId};
 use rockpool_relay::{Claim, Client, Datagram, Keys, Output, RelayedAddress, TurnServer, Verdict};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -76,6 +76,13 @@ pub struct RelayUsage {
     pub bytes: u64,
 }
 
+fn used_up_text(whose: Option<AccountId>) -> String {
+    let (whose, name) = if whose.is_some() { ("account", "relay_bytes") } else { ("node", "relay_node_bytes") };
+    format!(
+        "the {whose}'s daily relay allowance is used up, so files stall; the operator can raise {name} in the policy"
+    )
+}
+
 impl Relay {
     /// Returns the relay, and the claims to pass to [`Relay::run`].
     pub(crate) fn new(node: NodeId, keys: Keys, settings: RelaySettings, channels: Channels) -> (Arc<Relay>, Claims) {
@@ -117,7 +124,18 @@ impl Relay {
                 Output::Authorize(claim) => drop(self.to_check.send(claim)),
             }
         }
+        while let Some(whose) = state.server.quotas().poll_used_up() {
+            let account = whose.map(tracing::field::display);
+            tracing::warn!(target: log_targets::RELAY, account, "{}", used_up_text(whose));
+        }
         result
+    }
+
+    /// Fails if an allowance holds this account's traffic back.
+    pub(crate) fn check_allowances(&self, account: AccountId) -> Result<(), tonic::Status> {
+        let is_used_up = |whose: &_| self.drive(|server, now| server.quotas().is_used_up(now, *whose));
+        let used_up = [Some(account), None].into_iter().find(is_used_up);
+        used_up.map_or(Ok(()), |whose| Err(tonic::Status::out_of_range(used_up_text(whose))))
     }
 
     fn forward(&self, state: &mut State, Datagram { pool, from, to, data }: Datagram<Vec<u8>>) {

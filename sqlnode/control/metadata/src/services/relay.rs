@@ -103,6 +103,7 @@ impl relay_server::Relay for Services {
         let (relay, caller) = (self.must_relay()?, self.authenticate(&metadata).await?);
         // A connection check opens nothing.
         let Some(open) = up.message().await?.and_then(|first| first.open) else {
+            relay.check_allowances(caller.account)?;
             return Ok(Response::new(stream::empty().boxed()));
         };
         let name @ (pool, _) = pipe_name(&open.pool_id, &open.pipe_id)?;
