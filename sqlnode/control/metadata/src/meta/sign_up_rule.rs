@@ -51,7 +51,7 @@ fn strictest_before_restore(tx: &mut Tx<'_>) -> Result<SignUpRule, DbError> {
     Ok(strictest(&rows.iter().map(|row| row.text(0).map(parse_stored)).collect::<Result<Vec<_>, _>>()?))
 }
 
-/// Forgets the settings that nodes had before a restore, since the operator has now decided anew.
+/// Forgets the settings that nodes had before a restore, since the operator has set the policy again.
 pub(super) fn forget_before_restore(tx: &mut Tx<'_>) -> Result<(), DbError> {
     let latest = uuid(&restore::latest_id(tx)?);
     tx.execute("DELETE FROM meta.node_sign_ups WHERE restore_id <> $1", &[latest]).map(drop)

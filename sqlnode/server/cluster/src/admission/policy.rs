@@ -154,7 +154,7 @@ impl AdmissionPolicy {
         Ok(())
     }
 
-    /// Counts a proxy's connection towards the client of its latest request, which must be admitted anew.
+    /// Counts a proxy's connection towards the client of its latest request, which must be admitted again.
     pub(super) fn reassign(&mut self, id: ConnectionId, network: Network) {
         let is_idle = |state: &State| matches!(state, State::Pending | State::Admitted { responses: 0, .. });
         let Some(entry) = self.connections.get(&id).filter(|it| it.network != network && is_idle(&it.state)) else {

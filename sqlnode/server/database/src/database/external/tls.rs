@@ -26,7 +26,7 @@ use super::config::TlsSettings;
 
 const INTERMEDIATES_MAX: u32 = 6;
 
-/// Reads the files anew, so that they can be replaced while the node runs.
+/// Rereads the files, so that they can be replaced while the node runs.
 pub(super) fn client_config(settings: &TlsSettings, mode: SslMode) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions();
