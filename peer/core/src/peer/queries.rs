@@ -313,6 +313,12 @@ impl Peer {
         self.transfers.downloads.manifest(id)
     }
 
+    /// Returns the present devices that are thought to have a download's content.
+    #[doc(hidden)]
+    pub fn download_holders(&self, id: DownloadId) -> &[DeviceId] {
+        self.transfers.holders(id)
+    }
+
     /// Returns whether the download of `root` lacks data that no device can supply at present. A reachable seeder may be
     /// unable to, as when its files are missing.
     pub fn is_download_waiting(&self, root: Root) -> bool {

@@ -98,9 +98,7 @@ impl OpenPool {
                     download,
                     DownloadUpdate::Progress(ProgressCounts { done_bytes, total_bytes, done_files, seeders }),
                 ),
-            CoreEvent::DownloadWaiting(id) => {
-                self.queue_download_update(id, DownloadUpdate::Waiting("no reachable device has it".into()))
-            }
+            CoreEvent::DownloadWaiting(id) => self.queue_stall(id, "no reachable device has it".into()),
             CoreEvent::DownloadUnreachable { download, seeders } => {
                 let whom = match seeders {
                     1 => "the device that has it".to_owned(),
@@ -108,7 +106,7 @@ impl OpenPool {
                 };
                 let why =
                     format!("no link can be made to {whom}, and no other device passes it on; see rockpool doctor");
-                self.queue_download_update(download, DownloadUpdate::Waiting(why))
+                self.queue_stall(download, why)
             }
             // A finished download emits no event here: the driver replies to the callers once the files are durable.
             CoreEvent::DownloadFinished(_) => None,
@@ -162,6 +160,20 @@ impl OpenPool {
                 self.clients.publish(Event::Withdrawn { offer: offer.id, reason });
             }
         }
+    }
+
+    /// Says why a download waits. A relay drops what exceeds its allowance, which to the core looks like a silent seeder.
+    fn queue_stall(&mut self, download: DownloadId, why: String) -> Option<Event> {
+        let holders = self.machine.peer.download_holders(download);
+        let relayed = self.paths.selected().find(|(id, path)| path.way == "relayed" && holders.contains(&id.device));
+        let why = relayed.map_or(why, |(id, _)| {
+            let DeviceView { device, author, .. } = view::device_view(&self.machine.peer, id.device);
+            format!(
+                "nothing arrives from {device} ({author}) through the relay. If that device is online, \
+                 the relay's daily allowance may be used up"
+            )
+        });
+        self.queue_download_update(download, DownloadUpdate::Waiting(why))
     }
 
     fn queue_download_update(&mut self, download: DownloadId, news: DownloadUpdate) -> Option<Event> {

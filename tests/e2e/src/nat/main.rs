@@ -6,6 +6,7 @@
 mod doctor;
 mod hosts;
 mod pairings;
+mod quota;
 mod recovery;
 mod tabs;
 
@@ -27,7 +28,7 @@ struct Args {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "matrix,tabs,proxy,carriers,redirect,addresses,mtu,doctor,recovery"
+        default_value = "matrix,tabs,proxy,carriers,redirect,addresses,mtu,doctor,recovery,quota"
     )]
     only: Vec<Part>,
     /// Use coturn in place of the node's relay, which earlier releases lack
@@ -55,6 +56,8 @@ enum Part {
     Doctor,
     /// Sleep, another network, a restart of the cluster
     Recovery,
+    /// A download that uses up the relay's allowance
+    Quota,
     /// Relayed links stay up for 16 minutes, longer than any lifetime that a TURN server grants
     Endurance,
     /// The same with the node's relay
@@ -64,7 +67,9 @@ enum Part {
 impl Part {
     fn servers(self) -> Servers {
         match self {
-            Part::Matrix | Part::Tabs | Part::Mtu | Part::Recovery | Part::NodeEndurance => Servers::NodeRelay,
+            Part::Matrix | Part::Tabs | Part::Mtu | Part::Recovery | Part::Quota | Part::NodeEndurance => {
+                Servers::NodeRelay
+            }
             Part::Proxy => Servers::NamedNodeRelay,
             Part::Carriers | Part::Addresses | Part::Doctor | Part::Endurance => Servers::WithCoturn,
             Part::Redirect => Servers::RedirectingCoturn,
@@ -102,6 +107,7 @@ fn main() -> Result<()> {
             Part::Mtu => hosts::check_small_mtus(&mut lab),
             Part::Doctor => doctor::check_detected_nat_and_bandwidth(&mut lab),
             Part::Recovery => recovery::check_reconnect_within_ten_seconds(&mut lab),
+            Part::Quota => quota::check_stall_and_resumption(&mut lab),
             Part::Endurance | Part::NodeEndurance => pairings::check_turn_allocation_renewal(&mut lab),
         };
         match outcome {

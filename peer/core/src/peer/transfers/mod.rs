@@ -329,6 +329,10 @@ impl Transfers {
         }
     }
 
+    pub(super) fn holders(&self, id: DownloadId) -> &[DeviceId] {
+        self.searches.holders(id)
+    }
+
     pub(super) fn search_timeout(&self) -> Option<Time> {
         self.searches.poll_timeout()
     }

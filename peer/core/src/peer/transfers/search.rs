@@ -52,6 +52,10 @@ impl SeederSearches {
         self.review_at
     }
 
+    pub(super) fn holders(&self, id: DownloadId) -> &[DeviceId] {
+        self.searches.get(&id).map_or(&[], |search| &search.queue)
+    }
+
     /// Advances the searches, and returns the devices that downloads want direct links to; `None` if that cannot have
     /// changed.
     pub(super) fn review(
