@@ -136,6 +136,11 @@ impl PathMtu {
 
     /// Returns a size that this path has carried, and that the next one is likely to carry too.
     pub(crate) fn safe_bytes(&self) -> usize {
-        self.base.min(self.confirmed)
+        // Until the base size has arrived, the size may yet fall below one that happened to pass.
+        if self.confirmed < self.base && !self.is_below_base() {
+            MIN_PACKET_BYTES
+        } else {
+            self.base.min(self.confirmed)
+        }
     }
 }

@@ -249,6 +249,20 @@ fn paths_below_the_base_size_are_filled() {
 }
 
 #[test]
+fn message_that_barely_fits_does_not_size_later_chunks() {
+    for bytes in (860..=904).step_by(4) {
+        let mut sim = own(Link { mtu: 1000, ..Link::new(10, 30) });
+        sim.disguise();
+        sim.run_for(SECOND, |_| {});
+        sim.send(message(0, &BLOCK[..bytes]), SendOptions::default());
+        sim.run_for(5 * SECOND, |_| {});
+        assert_eq!(received(&mut sim.b).len(), 1, "{bytes}");
+        transfer(&mut sim, 8);
+        assert!(transfer(&mut sim, 1).mbit > 5.0, "{bytes}: {:?}", sim.a.stats());
+    }
+}
+
+#[test]
 fn single_messages_find_a_black_hole_even_if_they_are_never_retransmitted() {
     for reliability in [Reliability::Reliable, Reliability::MaxRetransmits(0)] {
         let mut sim = own(Link { mtu: 1000, ..Link::new(10, 30) });
