@@ -80,7 +80,8 @@ export const sentence = (text: string) =>
   text.replace(/^(?!n\d)./, (first) => first.toUpperCase()).replace(/[^.?]$/, "$&.");
 
 export async function ask<Answer>(method: string, path: string, body?: object): Promise<Answer> {
-  const shown = ticket();
+  // A login that fails must not end the present one.
+  const shown = method === "POST" && path === "login" ? null : ticket();
   const response = await fetch(`api/${path}`, {
     method,
     headers: { "content-type": "application/json", ...(shown && { authorization: `Bearer ${shown}` }) },
@@ -107,7 +108,7 @@ export async function followLoginLink(): Promise<void> {
   history.replaceState(null, "", location.pathname);
   await ask<{ ticket: string }>("POST", "login", { code }).then(
     (answer) => keep(answer.ticket),
-    (error) => keep(null, error.message),
+    (error) => keep(ticket(), error.message),
   );
 }
 

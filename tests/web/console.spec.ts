@@ -165,6 +165,7 @@ test("a one-time link opens the first page, where the operator sets the policy a
   await expect(page.getByRole("group", { name: "Command to change the backup" })).toContainText(world.node().data);
   expect(page.url()).not.toContain("login");
   await expect((await world.visit(link)).getByRole("alert")).toContainText("This link is used");
+  await Promise.all([page.waitForResponse("**/api/login"), page.goto(link)]);
 
   await press(page, "invited");
   await expect(page.getByText("People need an invite")).toBeVisible();
@@ -179,6 +180,8 @@ test("a one-time link opens the first page, where the operator sets the policy a
   const tab = await world.visit(invite);
   await signUp(tab, "ann");
   await createPool(tab);
+  await tab.goto(await new Program("rockpool-node", ["invite", "--data", world.node().data]).says(/(http\S+)\n/));
+  await expect(tab.getByRole("alert")).toContainText("only creates an account");
 });
 
 test("a role that is no superuser sees its own, until its password changes @firefox", async ({ world }) => {

@@ -50,6 +50,10 @@ export function AddPool(props: Props) {
 export function HeldInvite(props: Props) {
   const { device, home } = useApp();
   const check = createInviteCheck();
+  const problem = (): string | undefined =>
+    check()?.preview?.members === 0
+      ? t("This invite only creates an account, and you have one already.")
+      : check()?.problem;
   async function join(invite: string) {
     const pool = await device.ask("join_pool", { invite });
     holdInvite(undefined);
@@ -62,12 +66,12 @@ export function HeldInvite(props: Props) {
           <Show when={!check()}>
             <Waiting>{t("Checking the invite…")}</Waiting>
           </Show>
-          <Show when={check()?.problem}>
+          <Show when={problem()}>
             <p class="note bad" role="alert" dir="auto">
-              {check()?.problem}
+              {problem()}
             </p>
           </Show>
-          <Show when={check() && !check()?.problem}>
+          <Show when={check() && !problem()}>
             <Form deed={t("Join")} onSubmit={() => join(code)}>
               <Invitation of={check()?.preview} />
               <p>

@@ -125,6 +125,7 @@ function Unreachable() {
     const worst = all.find((it) => !it.through && !it.by_mailbox) ?? all.at(0);
     return worst && explain(worst);
   };
+  createEffect(() => note() || setDismissed(""));
   return (
     <Show when={JSON.stringify(note()) !== dismissed() && note()}>
       {(it) => (
