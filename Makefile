@@ -150,7 +150,7 @@ test-store: build ## Test the services and stateless nodes on PostgreSQL, which 
 	@CARGO='$(CARGO)' scripts/test-store '$(URL)'
 
 nat: build ## Devices behind every kind of NAT, in network namespaces; ONLY=matrix,doctor
-	@scripts/lab iproute2 nftables coturn openssl tinyproxy-bin chromium libnss3-tools
+	@scripts/lab iproute2 nftables coturn openssl tinyproxy-bin chromium libnss3-tools postgresql-client
 	target/release/rockpool-nat $(if $(ONLY),--only $(ONLY))
 
 interop: build ## Chat and move files with Chromium, node-datachannel and aiortc, also under 1 % loss; ONLY=aiortc, MIB=256

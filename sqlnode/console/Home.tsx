@@ -41,7 +41,9 @@ function certificateState({ certificate }: UserAccess, nowSeconds: number): Stat
   return [true, `${SOURCES[certificate.source]}. Valid until ${moment(certificate.expires_at_s * 1000)}.`];
 }
 
-function relayState({ relays, stun, turn }: UserAccess): State {
+function relayState({ relays, is_relay_used_up, stun, turn }: UserAccess): State {
+  if (is_relay_used_up)
+    return [false, "This node’s daily allowance is used up, so files stall. Raise it under Policy."];
   if (relays) return [true, "On. It passes encrypted traffic between devices that can’t reach each other."];
   if (turn) return [true, "Devices use your own TURN server."];
   return [

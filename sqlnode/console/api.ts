@@ -35,6 +35,7 @@ export type UserAccess = {
   stun: boolean;
   turn: boolean;
   relays: boolean;
+  is_relay_used_up: boolean;
   certificate: { source: string; expires_at_s: number; problem: string } | null;
   sign_ups: string;
   is_public: boolean;

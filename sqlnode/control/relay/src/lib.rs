@@ -19,5 +19,5 @@ pub mod wire;
 
 pub use address::RelayedAddress;
 pub use credentials::{Claim, Keys};
-pub use quota::{Grant, Quotas};
+pub use quota::{Flow, Grant, Quotas};
 pub use server::{Client, Datagram, Output, RECHECK_INTERVAL, TurnServer, Verdict};

@@ -1,6 +1,7 @@
 //! Limits on the bytes that a node relays: token buckets that hold one day's allowance.
 //!
-//! An account that has used up its allowance is slowed to the rate of the refill, so its messages still pass.
+//! The last tenth of an allowance is a reserve, from which each flow gets only a trickle. Messages have a connection of
+//! their own, so they pass while files compete for the refill.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,6 +12,18 @@ use rockpool_proto::AccountId;
 const DAY_SECONDS: u64 = 86_400;
 /// How long an allowance counts as used up after it has refused something.
 const USED_UP_FOR: Duration = Duration::from_secs(600);
+const RESERVE_DIVISOR: u64 = 10;
+/// Its burst holds a pipe's largest chunk, and its rate is four times that of ICE's keepalives.
+const TRICKLE: Rate = Rate::per_second(64 << 10, 1_000);
+
+/// One direction of a relayed connection, with its share of the reserves.
+pub struct Flow(TokenBucket);
+
+impl Default for Flow {
+    fn default() -> Self {
+        Flow(TokenBucket::new(TRICKLE))
+    }
+}
 
 /// Permission to use the relay, with the operator's current limits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,17 +60,24 @@ impl Allowance {
 
 impl Quotas {
     /// Charges the bytes to the sender and the node, or returns how long they must wait.
-    pub fn try_charge(&mut self, now: Time, grant: &Grant, bytes: usize) -> Result<(), Duration> {
-        let bytes = bytes as u64;
-        let wait = self.bucket(now, Some(grant.account), grant.account_bytes_per_day).wait(now, bytes);
-        if !wait.is_zero() {
-            self.note_refusal(now, Some(grant.account));
-            return Err(wait);
+    pub fn try_charge(&mut self, now: Time, grant: &Grant, flow: &mut Flow, bytes: usize) -> Result<(), Duration> {
+        let limits = [(Some(grant.account), grant.account_bytes_per_day), (None, grant.node_bytes_per_day)];
+        let (bytes, mut until_plenty, mut until_any) = (bytes as u64, Duration::ZERO, Duration::ZERO);
+        for (whose, limit) in limits {
+            let bucket = self.bucket(now, whose, limit);
+            let wait = bucket.wait(now, bytes + limit / RESERVE_DIVISOR);
+            if !wait.is_zero() {
+                (until_plenty, until_any) = (until_plenty.max(wait), until_any.max(bucket.wait(now, bytes)));
+                self.note_shortage(now, whose);
+            }
         }
-        self.bucket(now, None, grant.node_bytes_per_day)
-            .try_take(now, bytes)
-            .inspect_err(|_| self.note_refusal(now, None))?;
-        self.bucket(now, Some(grant.account), grant.account_bytes_per_day).take(now, bytes);
+        if !until_any.is_zero() {
+            return Err(until_any);
+        }
+        if !until_plenty.is_zero() {
+            flow.0.try_take(now, bytes).map_err(|wait| wait.min(until_plenty))?;
+        }
+        limits.into_iter().for_each(|(whose, limit)| self.bucket(now, whose, limit).take(now, bytes));
         self.relayed_bytes += bytes;
         Ok(())
     }
@@ -72,7 +92,7 @@ impl Quotas {
         self.newly_used_up.pop_first()
     }
 
-    fn note_refusal(&mut self, now: Time, whose: Option<AccountId>) {
+    fn note_shortage(&mut self, now: Time, whose: Option<AccountId>) {
         if !self.is_used_up(now, whose) {
             self.newly_used_up.insert(whose);
         }
@@ -107,10 +127,11 @@ mod tests {
     fn used_up_allowance_is_reported_once_and_until_it_is_raised() {
         let (mut quotas, now, account) = (Quotas::default(), Time::default(), AccountId([1; 16]));
         let grant = Grant { account, account_bytes_per_day: 1000, node_bytes_per_day: 9000 };
-        assert_eq!([600; 3].map(|bytes| quotas.try_charge(now, &grant, bytes).is_ok()), [true, false, false]);
+        let flow = &mut Flow::default();
+        assert_eq!([600; 3].map(|bytes| quotas.try_charge(now, &grant, flow, bytes).is_ok()), [true, false, false]);
         assert_eq!([quotas.poll_used_up(), quotas.poll_used_up()], [Some(Some(account)), None]);
         assert!(quotas.is_used_up(now, Some(account)) && !quotas.is_used_up(now, None));
-        assert!(quotas.try_charge(now, &Grant { account_bytes_per_day: 2000, ..grant }, 600).is_ok());
+        assert!(quotas.try_charge(now, &Grant { account_bytes_per_day: 2000, ..grant }, flow, 600).is_ok());
         assert!(!quotas.is_used_up(now, Some(account)));
     }
 }

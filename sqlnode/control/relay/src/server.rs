@@ -26,7 +26,7 @@ use rtc_stun::message::{
 
 use crate::address::RelayedAddress;
 use crate::credentials::{Claim, Keys};
-use crate::quota::{Grant, Quotas};
+use crate::quota::{Flow, Grant, Quotas};
 use crate::wire::{self, IntegrityKey, Stun};
 
 /// How long a revoked device, or a pool that has refused the relay, may still use it.
@@ -112,6 +112,7 @@ struct Allocation {
     grant: Option<Grant>,
     expires: Time,
     channels: Vec<(u16, RelayedAddress)>,
+    flow: Flow,
 }
 
 /// A claim that has allocations, or is being checked.
@@ -250,9 +251,9 @@ impl TurnServer {
     }
 
     fn relay(&mut self, now: Time, client: Client, to: RelayedAddress, data: &[u8]) {
-        let Some(allocation) = self.allocations.get(&client) else { return };
+        let Some(allocation) = self.allocations.get_mut(&client) else { return };
         let (Some(grant), Some(pool)) = (&allocation.grant, allocation.claim.pool) else { return };
-        if self.quotas.try_charge(now, grant, data.len() + DATAGRAM_OVERHEAD_BYTES).is_err() {
+        if self.quotas.try_charge(now, grant, &mut allocation.flow, data.len() + DATAGRAM_OVERHEAD_BYTES).is_err() {
             return;
         }
         let from = RelayedAddress { node: self.node, port: allocation.port };
@@ -323,8 +324,8 @@ impl TurnServer {
         self.by_port.insert(port, client);
         user.clients.insert(client);
         let (key, request, expires) = (key.clone(), request.id(), expiry(now));
-        self.allocations
-            .insert(client, Allocation { claim, key, port, request, grant: None, expires, channels: Vec::new() });
+        let (channels, flow) = Default::default();
+        self.allocations.insert(client, Allocation { claim, key, port, request, grant: None, expires, channels, flow });
         if let Some(grant) = user.grant {
             self.settle(client, Ok(grant));
         } else if !std::mem::replace(&mut user.is_being_checked, true) {

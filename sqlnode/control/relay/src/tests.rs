@@ -173,19 +173,30 @@ fn allocations_are_bounded_and_end_unless_refreshed() {
 }
 
 #[test]
-fn used_up_quota_slows_to_its_refill_and_a_new_limit_counts_what_was_used() {
+fn used_up_quota_slows_to_a_trickle_and_a_new_limit_counts_what_was_used() {
     let (mut relay, ann, bob) = (Relay::new(1), device(1, 1), device(2, 1));
     let at_bob = relay.allocate(ann).and(relay.allocate(bob)).unwrap();
     let kilobytes = |relay: &mut Relay| (0..).take_while(|_| !relay.send(ann, at_bob, &[0; 968]).is_empty()).count();
-    assert_eq!(kilobytes(&mut relay), 8_640);
+    assert_eq!(kilobytes(&mut relay), 7_776 + 65, "all but the reserve, and one burst");
     relay.wait(20);
-    assert_eq!(kilobytes(&mut relay), 2);
+    assert_eq!(kilobytes(&mut relay), 20);
     relay.verdict = Verdict::Granted(Grant { account_bytes_per_day: 9_640_000, ..GRANT });
     relay.wait(10);
-    assert_eq!(kilobytes(&mut relay), 1_001);
+    assert_eq!(kilobytes(&mut relay), 818 + 10);
     relay.verdict = Verdict::Granted(Grant { account_bytes_per_day: 99_000_000, ..GRANT });
     relay.wait(10);
-    assert_eq!(kilobytes(&mut relay), 2_362, "the rest of the node's allowance");
+    assert_eq!(kilobytes(&mut relay), 2_116 + 10, "the rest of the node's allowance");
+}
+
+#[test]
+fn messages_pass_beside_a_flow_that_takes_all_it_can() {
+    let (mut relay, files, chat) = (Relay::new(1), device(1, 1), device(2, 1));
+    let (at_files, at_chat) = (relay.allocate(files).unwrap(), relay.allocate(chat).unwrap());
+    for round in 0..20 {
+        while !relay.send(files, at_chat, &[0; 968]).is_empty() {}
+        assert!(!relay.send(chat, at_files, &[0; 1200]).is_empty(), "round {round}");
+        relay.wait(10);
+    }
 }
 
 #[test]

@@ -55,6 +55,12 @@ impl Lab {
         ))
     }
 
+    pub fn run_sql(&self, statement: &str) -> Result<()> {
+        let (node, data) = (binary("rockpool-node")?, self.node.data.display());
+        self.internet
+            .run(&format!(r#"psql -Xq "$('{}' address --sql --data '{data}')" -c "{statement}""#, node.display()))
+    }
+
     pub fn web_url(&self) -> Result<String> {
         Ok(format!("https://{}", self.web_host().context("this lab's node serves no browsers")?))
     }

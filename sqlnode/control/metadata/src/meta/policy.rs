@@ -13,8 +13,8 @@ pub(super) const TABLES: &[&str] =
 
 const SIZE_UNITS: [(&str, u64); 5] = [("TB", 1 << 40), ("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10), ("B", 1)];
 const CONTACT_BYTES_MAX: usize = 256;
-/// A smaller allowance for the relay would refill too slowly to keep a link alive.
-const RELAY_BYTES_MIN: u64 = 100 << 20;
+/// The keepalives of one idle link take about 80 MB a day.
+const RELAY_BYTES_MIN: u64 = 1 << 30;
 
 /// One entry of the policy.
 pub(crate) struct Entry {

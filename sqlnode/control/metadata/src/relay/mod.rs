@@ -131,6 +131,11 @@ impl Relay {
         result
     }
 
+    /// Returns whether the node's own allowance holds traffic back.
+    pub fn is_used_up(&self) -> bool {
+        self.drive(|server, now| server.quotas().is_used_up(now, None))
+    }
+
     /// Fails if an allowance holds this account's traffic back.
     pub(crate) fn check_allowances(&self, account: AccountId) -> Result<(), tonic::Status> {
         let is_used_up = |whose: &_| self.drive(|server, now| server.quotas().is_used_up(now, *whose));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use rockpool_proto::{AccountId, PoolId};
-use rockpool_relay::Grant;
+use rockpool_relay::{Flow, Grant};
 use tokio::sync::{oneshot, watch};
 use tonic::Status;
 
@@ -75,14 +75,16 @@ impl Relay {
             return Err(Status::resource_exhausted("The relay carries too many links. Try again later."));
         }
         *pipes.ends.entry(account).or_default() += 1;
-        let start = (chunks, grant, End(Arc::clone(self), account));
-        let metered = stream::try_unfold(start, |(mut chunks, grant, end)| async move {
+        let start = (chunks, grant, Flow::default(), End(Arc::clone(self), account));
+        let metered = stream::try_unfold(start, |(mut chunks, grant, mut flow, end)| async move {
             let Some(chunk) = chunks.try_next().await? else { return Ok(None) };
             let bytes = chunk.len() + CHUNK_OVERHEAD_BYTES;
-            while let Err(wait) = end.0.drive(|server, now| server.quotas().try_charge(now, &grant.borrow(), bytes)) {
+            while let Err(wait) =
+                end.0.drive(|server, now| server.quotas().try_charge(now, &grant.borrow(), &mut flow, bytes))
+            {
                 tokio::time::sleep(wait.min(QUOTA_PAUSE_MAX)).await;
             }
-            Ok(Some((chunk, (chunks, grant, end))))
+            Ok(Some((chunk, (chunks, grant, flow, end))))
         });
         Ok(metered.boxed())
     }
