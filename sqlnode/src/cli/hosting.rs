@@ -30,6 +30,8 @@ Examples:
 
 The policy holds for all nodes at once, and is part of backups. A quota that is set for one account or pool takes its place.";
 
+pub(super) const OPEN_WARNING: &str = "Anybody who can reach this node can create an account.";
+
 pub(super) fn commands(data: Arg) -> [Command; 3] {
     let switch = |name: &'static str, help| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
     let ttl = |text: &str| duration_up_to(text, Duration::MAX, "");
@@ -87,8 +89,11 @@ pub(super) fn policy(matches: &ArgMatches) -> Result<(), StartError> {
             .ok_or_else(|| usage_error(format!("`{change}` is not NAME=VALUE, such as sign_ups=invited")))
     });
     let (changes, nodes) = (changes.collect::<Result<Vec<_>, _>>()?, known_nodes(matches)?);
-    let (values, here) =
-        block_on(async { Ok((change_policy(&nodes, &changes).await?, overview(&nodes).await?.sign_ups)) })?;
+    let (values, OverviewReply { sign_ups: here, is_public, .. }) =
+        block_on(async { Ok((change_policy(&nodes, &changes).await?, overview(&nodes).await?)) })?;
+    if here == "open" && is_public {
+        let _ = writeln!(std::io::stderr(), "{OPEN_WARNING}");
+    }
     if values.iter().any(|it| it.name == "sign_ups" && it.value != here) && !here.is_empty() {
         let _ = writeln!(std::io::stderr(), "At this node sign-ups are {here}, by its own setting `sign_ups`.");
     }

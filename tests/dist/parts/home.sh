@@ -128,6 +128,7 @@ again() {
   equal "$(on 4 systemctl show -P MainPID rockpool-node)" "$process"
   meet again 443-only 443-only "relayed (TLS"
   exits 4 "no certificate for host3.test" setup 4 --public host3.test
+  exits 4 "as it did with the earlier settings" setup 4 --listen 0.0.0.0:8443
   site_answers host4.test
   power_off 4
   power_on 4

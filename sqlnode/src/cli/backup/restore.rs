@@ -105,6 +105,7 @@ pub(in crate::cli) fn run(matches: &ArgMatches) -> Result<(), StartError> {
         "{folder} is node {} of the new cluster {}, restored from\n{source}\n{authority}\n{password}{RESTORE_WARNING}\n\
          The new cluster has no backup schedule; set one with `rockpool-node backup schedule`.\n\
          If the backup is over an hour old and this host's clock is right, run `rockpool-node confirm-clock` after the start.\n\n\
+         If `rockpool-node setup` made the old node, run that in place of the next step.\n\
          Next, with your settings: rockpool-node start --data {folder}\n",
         restored.identity.node_id, restored.identity.cluster_id,
     ))

@@ -74,7 +74,10 @@ pub(super) async fn schedule(
         (None, Some(_)) => return output_of(schedule_command(service)?.arg("--off")).map(|_| "off".to_owned()),
         (_, None) if plan.backup_to.is_none() && nodes.members().len() > 1 => return Ok(format!("NONE: {shared}")),
         (None, None) => return Ok("off".to_owned()),
-        (Some(to), _) => set_schedule(&to, existing.as_ref(), service).map(|()| to).map_err(failed)?,
+        (Some(to), None) => set_schedule(&to, None, service).map(|()| to).map_err(failed)?,
+        (Some(to), Some(old)) => set_schedule(&to, Some(old), service)
+            .map(|()| to)
+            .map_err(|error| StartError::Unfinished(format!("{error}. Backups still go to {}", old.destination)))?,
     };
     let state = if wait_for_backup(nodes).await.map_err(failed)? { "" } else { "; the first is still running" };
     let advice = format!("\nKeep a copy of these and of their key, {}, on another machine.", key.display());

@@ -1,7 +1,7 @@
 //! Tests that the address leads to this node, and names the cause and the remedy if not.
 
 use std::error::Error;
-use std::net::IpAddr;
+use std::net::{IpAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -13,11 +13,15 @@ use hyper_util::rt::TokioExecutor;
 use rockpool_admin::doctor::{Level, check_own_stun};
 use rockpool_backup::backup::usage_error;
 use rockpool_cluster::cluster::describe_anonymously;
-use rockpool_cluster::config::{DEFAULT_WEB_ADDRESS, WebUrl};
+use rockpool_cluster::config::{DEFAULT_WEB_ADDRESS, NodeConfig, WebAddress, WebUrl};
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::Fingerprint;
+use rockpool_cluster::listen::web::lan_authority_file;
 use rockpool_os::ProxyConnector;
 use rockpool_proto::operations::v1::WebCertificate;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use super::plan::{Case, Plan, Site};
 use crate::cli::folder::KnownNodes;
@@ -30,10 +34,11 @@ const BODY_BYTES_MAX: usize = 4_096;
 const PRIVATE_ENDINGS: [&str; 5] = [".local", ".lan", ".home", ".home.arpa", ".internal"];
 
 /// Refuses an address that cannot work, before anything is changed.
-pub(super) async fn check_name(plan: &Plan) -> Result<(), StartError> {
-    let Some(Site { case, url }) = plan.site.as_ref().filter(|_| !plan.skips_check) else { return Ok(()) };
+pub(super) async fn check_name(plan: &Plan, current: &NodeConfig) -> Result<(), StartError> {
+    let Some(Site { url, .. }) = plan.site.as_ref().filter(|_| !plan.skips_check) else { return Ok(()) };
     let host = &url.host;
-    if *case == Case::Public && plan.acme.is_none() && is_private(host) {
+    let authority = plan.acme.as_ref().or(current.web.acme.as_ref());
+    if plan.uses_acme(current) && authority.is_none_or(|it| it.contains("letsencrypt")) && is_private(host) {
         return Err(usage_error(format!(
             "{host} is not on the internet, so it can get no public certificate. Give the public name or address and \
              forward its port 443 to this machine, or use --lan"
@@ -61,8 +66,40 @@ pub(super) async fn is_serving(data: &Path) -> bool {
     overview(&nodes).await.is_ok_and(|it| it.certificate.is_none_or(|certificate| certificate.problem.is_empty()))
 }
 
+/// Fails unless a LAN's node serves the CA in its folder, which the operator may have replaced since the start.
+pub(super) fn check_lan_authority(current: &NodeConfig) -> Result<(), Box<dyn Error>> {
+    let (Some(Site { case: Case::Lan, url }), WebAddress::At(address)) = (Site::of(current), &current.web.address)
+    else {
+        return Ok(());
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(lan_authority_file(&current.data, &url.host))?)?;
+    let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let config = config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
+    let mut socket = TcpStream::connect_timeout(address, CONNECT_TIMEOUT)?;
+    socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+    ClientConnection::new(config.into(), url.host.try_into()?)?.complete_io(&mut socket)?;
+    Ok(())
+}
+
+/// Returns whether the plan's public host leads to the node from this machine with the present settings.
+pub(super) async fn is_reachable_now(plan: &Plan, current: &NodeConfig) -> bool {
+    match (&plan.site, Site::of(current), KnownNodes::read(&current.data)) {
+        (Some(Site { case: Case::Public, url }), Some(now), Ok(nodes))
+            if url.host == now.url.host && !plan.skips_check =>
+        {
+            describe_anonymously(&now.url.address(), nodes.tls()).await.is_some()
+        }
+        _ => false,
+    }
+}
+
 /// Checks the running node, and returns warnings.
-pub(super) async fn check_node(plan: &Plan, nodes: &KnownNodes) -> Result<Vec<String>, StartError> {
+pub(super) async fn check_node(
+    plan: &Plan,
+    nodes: &KnownNodes,
+    was_reachable: bool,
+) -> Result<Vec<String>, StartError> {
     let mut warnings = Vec::new();
     let Some(Site { case, url }) = &plan.site else { return Ok(warnings) };
     if *case != Case::Proxy {
@@ -90,6 +127,12 @@ pub(super) async fn check_node(plan: &Plan, nodes: &KnownNodes) -> Result<Vec<St
         if *case == Case::Lan {
             return Err(StartError::Unreachable(format!(
                 "{cause}. Give --lan this machine's own address, and open TCP port {}",
+                url.port
+            )));
+        }
+        if was_reachable {
+            return Err(StartError::Unreachable(format!(
+                "{cause}, as it did with the earlier settings. Forward TCP port {} to the port of --listen first, or add --skip-check",
                 url.port
             )));
         }
@@ -211,4 +254,18 @@ With nginx, add this to the site's server block:\n
     }}\n
 Then run setup again. If the proxy works from outside only, add --skip-check."
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn private_host_needs_a_private_authority_which_may_be_a_saved_one() {
+        let site = Some(Site { case: Case::Public, url: "https://10.0.0.1".parse().unwrap() });
+        let (plan, mut current) = (Plan { site, ..Plan::default() }, NodeConfig::default());
+        assert!(check_name(&plan, &current).await.is_err());
+        current.released.web.acme = Some("https://10.0.0.2/directory".to_owned());
+        check_name(&plan, &current).await.unwrap();
+    }
 }

@@ -34,6 +34,8 @@ use super::{block_on, hosting, print_stdout};
 
 /// What kept the new settings from working, such as a full disk, may hold up the earlier ones too.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(45);
+const NEW_CA_WARNING: &str = "The CA is new, so no phone trusts it yet. To keep an earlier one for this address, copy its \
+                              tls/lan-ca-*.pem into this data folder, and run setup again.";
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let mut service = Service::find(matches.get_one("folder"))?;
@@ -45,7 +47,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let has_other_members = KnownNodes::read(service.data()).is_ok_and(|nodes| nodes.members().len() > 1);
     let plan = Plan { has_other_members, ..questions::make_plan(matches, &current, &machine, is_new)? };
     block_on(async {
-        checks::check_name(&plan).await?;
+        checks::check_name(&plan, &current).await?;
         let (was_running, backup_to) = (service.is_running(), backups::prepare(&plan, &mut service)?);
         let applied = tokio::select! {
             biased;
@@ -87,7 +89,8 @@ async fn apply(
     {
         let _ = require_invites(&KnownNodes::read(service.data())?).await;
     }
-    let has_changed = file.change(&plan.settings(current, machine))?;
+    let (was_reachable, makes_ca) = (checks::is_reachable_now(plan, current).await, plan.makes_lan_authority(current));
+    let has_changed = file.change(&plan.settings(current, machine))? || checks::check_lan_authority(current).is_err();
     if has_changed || service.needs_restart() || !checks::is_serving(service.data()).await {
         progress("Starting the node…");
         service.restart(plan.join.as_ref()).await?;
@@ -101,8 +104,13 @@ async fn apply(
     {
         service.restart(None).await?;
     }
-    let warnings = checks::check_node(plan, &nodes).await?;
-    if let Some(contact) = plan.push_contact() {
+    let mut warnings = checks::check_node(plan, &nodes, was_reachable).await?;
+    if makes_ca && hosting::overview(&nodes).await?.has_accounts {
+        warnings.push(NEW_CA_WARNING.to_owned());
+    }
+    if let Some(email) = &plan.email {
+        hosting::change_policy(&nodes, &[("push_contact", email)]).await?;
+    } else if let Some(contact) = plan.push_contact() {
         set_policy(&nodes, ("push_contact", &contact), "").await?;
     }
     Ok((nodes, warnings))

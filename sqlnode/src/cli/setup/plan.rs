@@ -4,6 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 use rockpool_cluster::config::{DEFAULT_WEB_ADDRESS, NodeConfig, WebAddress, WebUrl};
 use rockpool_cluster::identity::JoinToken;
+use rockpool_cluster::listen::web::lan_authority_file;
 
 const STUN_PORT: u16 = 3478;
 
@@ -97,7 +98,13 @@ impl Plan {
     }
 
     pub(super) fn push_contact(&self) -> Option<String> {
-        self.email.clone().or_else(|| Some(self.site.as_ref().filter(|site| site.case != Case::Lan)?.url.to_string()))
+        Some(self.site.as_ref().filter(|site| site.case != Case::Lan)?.url.to_string())
+    }
+
+    pub(super) fn makes_lan_authority(&self, current: &NodeConfig) -> bool {
+        self.site
+            .as_ref()
+            .is_some_and(|it| it.case == Case::Lan && !lan_authority_file(&current.data, &it.url.host).exists())
     }
 
     pub(super) fn settings(&self, current: &NodeConfig, machine: &Machine) -> Vec<Change> {

@@ -34,7 +34,11 @@ pub(super) async fn text(
         _ => "none, so browsers use the other nodes".to_owned(),
     };
     let port_of = |address: &str| address.rsplit(':').next().unwrap_or_default().to_owned();
-    let mut ports = Vec::from_iter(plan.site.iter().map(|site| format!("TCP {}", site.url.port)));
+    let mut ports =
+        Vec::from_iter(plan.site.iter().map(|site| match plan.listen.filter(|it| it.port() != site.url.port) {
+            Some(listen) => format!("TCP {}, leading to {},", site.url.port, listen.port()),
+            None => format!("TCP {}", site.url.port),
+        }));
     ports.extend(
         overview.ice_servers.first().filter(|url| url.starts_with("stun:")).map(|url| format!("UDP {}", port_of(url))),
     );
@@ -53,6 +57,13 @@ pub(super) async fn text(
     let mut text = String::from("\nRockpool is running.\n\n");
     text.extend(rows.map(|(name, value)| format!("  {name:13}{}\n", value.replace('\n', &format!("\n{:15}", "")))));
     text.extend(warnings.iter().map(|warning| format!("\nNote: {warning}\n")));
+    if overview.sign_ups == "open" {
+        text += &format!(
+            "\nNote: {} To change that: {}\n",
+            hosting::OPEN_WARNING,
+            service.command_line("policy sign_ups=invited")
+        );
+    }
     if nodes.members().len() == 2 {
         text += "\nNote: Of two nodes both must be up. Add a third.\n";
     }

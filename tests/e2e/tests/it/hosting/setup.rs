@@ -53,5 +53,17 @@ fn setup_takes_over_a_node_and_a_failed_change_leaves_it_working() -> Result<()>
     assert_fails(run(&node, &["setup", "--listen", &taken.local_addr()?.to_string()]), "in use");
     assert_fails(run(&node, &["setup", "--trusted-proxies", "nginx"]), "IP addresses or networks");
     assert_eq!(fs::read(node.data.join("rockpool.toml"))?, settings);
+    run(&node, &["setup", "--email", "first@example.org"])?;
+    run(&node, &["setup", "--email", "second@example.org"])?;
+    assert_fails(run(&node, &["setup", "--email", "nonsense"]), "an e-mail");
+    assert!(run(&node, &["policy"])?.contains("second@example.org"));
+
+    let authority = node.data.join(format!("tls/lan-ca-{}.pem", node.web.split(':').next().unwrap()));
+    fs::rename(&authority, folder.join("ca"))?;
+    assert!(run(&node, &["setup"])?.contains("The CA is new"));
+    fs::rename(folder.join("ca"), &authority)?;
+    let process = process_of(&node);
+    assert!(!run(&node, &["setup"])?.contains("The CA is new"));
+    assert_ne!(process_of(&node), process, "the node loads the earlier CA");
     ann.must(&["whoami"]).map(drop)
 }
