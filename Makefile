@@ -75,7 +75,7 @@ programs: web ## Build only rockpool and rockpool-node, with their pages, into t
 programs-lto: web ## Build rockpool and rockpool-node with link-time optimisation, as for `make dist`, into target/lto
 	$(CARGO) build --profile lto --locked --workspace --bin rockpool --bin rockpool-node
 
-programs-arm64: web ## The same for arm64, into target/cross; installs the cross compiler
+programs-arm64: ## The same for arm64, into target/cross; installs the cross compiler
 	@scripts/arm64
 
 desktop: ## Build rockpool-desktop into target/release; installs WebKitGTK's headers
