@@ -6,7 +6,7 @@ use rockpool_proto::PoolId;
 use serde::Serialize;
 
 use crate::api::{ApiError, PersonView};
-use crate::client::{Cluster, Invite};
+use crate::client::{Cluster, Invite, ServerAddress};
 
 /// An invite that was just created.
 #[non_exhaustive]
@@ -20,10 +20,21 @@ pub struct CreatedInvite {
 
 /// Creates an invite to a pool.
 pub async fn create(cluster: &Cluster, pool: PoolId, uses: u32, ttl: Duration) -> Result<CreatedInvite, ApiError> {
-    let site = Some(cluster.describe().await?.web_url).filter(|url| !url.is_empty());
+    let described = cluster.describe().await?;
+    let site = Some(described.web_url).filter(|url| !url.is_empty());
     let (mut invite, expires_at_us) = cluster.make_invite(pool, uses, ttl).await?;
+    if let Some(address) = address_for_newcomers(&described.addresses, site.as_deref()) {
+        let fingerprint = cluster.home().must_server()?.fingerprint;
+        invite.server = Some(ServerAddress { address: address.clone(), fingerprint }.to_string());
+    }
     invite.accounts_only = !cluster.stored_ledger(pool)?.rules().admits_guests;
     Ok(CreatedInvite { web_link: site.map(|url| invite.web_link(&url)), invite, expires_at_us })
+}
+
+/// Returns the address that the site shares, or else that of the node that has just answered. A stored one may be down.
+fn address_for_newcomers<'a>(addresses: &'a [String], site: Option<&str>) -> Option<&'a String> {
+    let host = site.and_then(|site| site.split('/').nth(2)).unwrap_or_default();
+    addresses.iter().find(|it| *it == host || it.strip_suffix(":443") == Some(host)).or(addresses.first())
 }
 
 /// What an invite is for. Only a member can verify it.

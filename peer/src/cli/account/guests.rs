@@ -112,6 +112,8 @@ pub(in crate::cli) async fn cluster_of_invite(context: &Context, invite: &Invite
     }
     if let Some(address) = operations::server_to_add(&context.home, invite)? {
         add_server(&context.home, &address).await?;
+        // This stores the other nodes, in case that one fails.
+        let _ = cluster_of(&context.home)?.describe().await;
     }
     cluster_of(&context.home)
 }

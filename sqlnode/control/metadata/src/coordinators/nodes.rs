@@ -24,6 +24,12 @@ pub trait Nodes: Send + Sync + 'static {
 
     fn cluster_id(&self) -> [u8; 16];
 
+    /// Returns the site of another member that answers, and where native devices reach that member.
+    #[doc(hidden)]
+    fn other_site(&self) -> Option<(String, String)> {
+        None
+    }
+
     /// Returns the part of the cluster's description that names its certificate authorities.
     fn describe_authorities(&self) -> DescribeReply {
         DescribeReply::default()

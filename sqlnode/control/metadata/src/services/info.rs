@@ -28,7 +28,7 @@ impl ClusterInfo for Services {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             addresses,
             now_us: self.database().environment().now_us(),
-            web_url: self.passwordless.web_url.clone().unwrap_or_default(),
+            web_url: self.passwordless.web_url.clone().or_else(|| Some(nodes.other_site()?.0)).unwrap_or_default(),
             ..nodes.describe_authorities()
         }))
     }

@@ -7,12 +7,20 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use parking_lot::Mutex;
 use qrcodegen::{QrCode, QrCodeEcc};
+use rockpool_cluster::config::WebUrl;
 use rockpool_cluster::identity::Fingerprint;
+use rockpool_proto::operations::v1::OverviewReply;
 
 pub(super) const CONSOLE_CODE_LIFETIME: Duration = Duration::from_secs(15 * 60);
 const CONSOLE_CODES_MAX: usize = 16;
 /// The light modules around a QR code, which scanners need.
 const QUIET_ZONE: i32 = 4;
+
+/// Returns the site that a member's invites name, if phones can use it. With a LAN CA it is the page for trusting that.
+pub(super) fn invite_site(member: &OverviewReply) -> Option<String> {
+    let url = member.web_url.parse::<WebUrl>().ok().filter(|url| url.secure)?;
+    Some(WebUrl { secure: member.certificate.as_ref()?.source != "lan", ..url }.to_string())
+}
 
 /// Formats an invite as devices do, with zeros for the pool and for its members' secret.
 pub(super) fn invite_link(site: Option<&str>, address: &str, fingerprint: Fingerprint, ticket: &[u8; 32]) -> String {

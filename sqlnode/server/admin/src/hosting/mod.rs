@@ -12,6 +12,7 @@ use rockpool_cluster::listen::LateRelay;
 use rockpool_cluster::listen::web::CertificateStatus;
 use rockpool_database::audit::AuditLog;
 use rockpool_database::database::Database;
+use rockpool_metadata::coordinators::Nodes;
 use rockpool_metadata::database::Backend;
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::meta::{policy, sign_up_invites, sign_up_rule};
@@ -26,7 +27,8 @@ use tonic::{Code, Request, Response, Status};
 
 /// How long the overview waits for the database, and a member for another's overview twice that.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
-const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// For so long, invites may still name the site of a member that has died.
+const ADDRESS_POLL_INTERVAL: Duration = Duration::from_secs(3);
 const INVITE_USES_MAX: u32 = 10_000;
 const INVITE_SECONDS_MAX: u64 = 90 * 86_400;
 
@@ -84,12 +86,15 @@ impl HostingService {
     /// Keeps track of where devices reach the other members, forever.
     pub async fn follow_device_addresses(self) {
         loop {
+            let mut site = None;
             for member in self.members.all().iter().filter(|it| it.node_id != self.members.own().node_id) {
                 let Some(Ok(overview)) = self.overview_of(member.node_id).await else { continue };
                 if let Some(address) = overview.device_address.split('/').nth(2) {
                     self.members.set_device_address(member.node_id, address.to_owned());
+                    site = site.or_else(|| Some((links::invite_site(&overview)?, address.to_owned())));
                 }
             }
+            self.members.set_other_site(site);
             tokio::time::sleep(ADDRESS_POLL_INTERVAL).await;
         }
     }
@@ -131,7 +136,11 @@ impl HostingService {
         }
         let (random, expires_at_us) = (self.database.environment().random(), self.after(Duration::from_secs(seconds)));
         let ticket = self.backend().transaction(|tx| sign_up_invites::create(tx, random, uses, expires_at_us)).await?;
-        let link = links::invite_link(self.reach.invite_site.as_deref(), &self.address(), self.fingerprint(), &ticket);
+        let (site, address) = match (&self.reach.invite_site, Nodes::other_site(&*self.members)) {
+            (None, Some((site, address))) => (Some(site), address),
+            (own, _) => (own.clone(), self.address()),
+        };
+        let link = links::invite_link(site.as_deref(), &address, self.fingerprint(), &ticket);
         Ok(SecretLink { link, expires_at_us })
     }
 

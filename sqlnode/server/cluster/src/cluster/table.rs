@@ -37,6 +37,7 @@ pub struct MemberTable {
     former: RwLock<BTreeSet<NodeId>>,
     /// Where devices reach those members that have said so. They reach the others at their gRPC addresses.
     device_addresses: Mutex<BTreeMap<NodeId, String>>,
+    other_site: Mutex<Option<(String, String)>>,
     /// One client per node, created on first use.
     clients: Mutex<HashMap<NodeId, (String, NodeClient)>>,
 }
@@ -67,6 +68,7 @@ impl MemberTable {
             announced: Mutex::default(),
             former: RwLock::default(),
             device_addresses: Mutex::default(),
+            other_site: Mutex::default(),
             clients: Mutex::default(),
         })
     }
@@ -166,6 +168,11 @@ impl MemberTable {
         self.device_addresses.lock().insert(node, address);
     }
 
+    #[doc(hidden)]
+    pub fn set_other_site(&self, site_and_address: Option<(String, String)>) {
+        *self.other_site.lock() = site_and_address;
+    }
+
     /// Returns the gRPC address of each Raft peer, for the engine.
     pub fn engine_peers(&self) -> BTreeMap<NodeId, String> {
         let announced = self.announced.lock();
@@ -234,6 +241,10 @@ impl Nodes for MemberTable {
         let (members, own) = (self.all(), self.device_address(&self.own));
         let all = members.iter().map(|member| (member.node_id, self.device_address(member)));
         all.filter(|(node, address)| *node != self.identity.node_id && *address != own).collect()
+    }
+
+    fn other_site(&self) -> Option<(String, String)> {
+        self.other_site.lock().clone()
     }
 
     fn cluster_id(&self) -> [u8; 16] {
