@@ -106,6 +106,11 @@ pub async fn run_schedule(node: &BackupNode, stop: &CancellationToken) {
         if stop.is_cancelled() {
             if let Some(active) = active {
                 active.finish(backed_up).await;
+            } else if state.is_some()
+                && last_commit != commit_of_record
+                && node.engine.status().groups.iter().all(|group| group.leader.is_none())
+            {
+                tracing::warn!(target: log_target!(), "the latest commits are backed up only once a majority runs again");
             }
             return;
         }
