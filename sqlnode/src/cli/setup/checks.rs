@@ -66,6 +66,16 @@ pub(super) async fn is_serving(data: &Path) -> bool {
     overview(&nodes).await.is_ok_and(|it| it.certificate.is_none_or(|certificate| certificate.problem.is_empty()))
 }
 
+/// Refuses to restart a node on a full disk, where it would not become ready.
+pub(super) async fn check_disk(data: &Path) -> Result<(), StartError> {
+    match KnownNodes::read(data).and_then(|nodes| nodes.local_node_client()) {
+        Ok(node) if node.report().await.is_ok_and(|report| report.disk_full) => {
+            Err(StartError::Unfinished(format!("the disk of {} is full; free some space", data.display())))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Fails unless a LAN's node serves the CA in its folder, which the operator may have replaced since the start.
 pub(super) fn check_lan_authority(current: &NodeConfig) -> Result<(), Box<dyn Error>> {
     let (Some(Site { case: Case::Lan, url }), WebAddress::At(address)) = (Site::of(current), &current.web.address)

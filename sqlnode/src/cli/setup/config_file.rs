@@ -58,6 +58,15 @@ impl ConfigFile {
         Ok(is_edited || remembered != read_small_file(&self.remembered.path)?)
     }
 
+    /// Returns whether a setting had a value before this run.
+    pub(super) fn had_set(&self, key: &'static str) -> bool {
+        let mut texts = [&self.file, &self.remembered]
+            .into_iter()
+            .flat_map(|it| &it.contents)
+            .map(|it| String::from_utf8_lossy(&it.0));
+        texts.any(|text| edit(&text, &[(key, None)]) != edit(&text, &[]))
+    }
+
     pub(super) fn restore(&self) -> Result<(), StartError> {
         self.file.restore().and_then(|()| self.remembered.restore())
     }

@@ -8,6 +8,7 @@
 mod backups;
 mod checks;
 mod config_file;
+mod members;
 mod plan;
 mod questions;
 mod service;
@@ -23,8 +24,6 @@ pub(super) use questions::command;
 use rockpool_cluster::config::NodeConfig;
 use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::read_identity;
-use rockpool_proto::operations::v1::Empty;
-use rockpool_proto::operations::v1::hosting_client::HostingClient;
 pub(super) use service::SERVICE_DATA;
 use service::Service;
 use tokio::signal::unix::{SignalKind, signal};
@@ -58,7 +57,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
             Ok(applied) => applied,
             Err(error) => {
                 if is_new && plan.join.is_some() && keep_if_joined(&mut service).await? {
-                    progress("This node has joined. Run setup again, without --join.");
+                    progress(
+                        "This node was admitted. Run setup again, without --join. If a member's own --advertise was wrong, \
+                     correct that, stop this node, move its data folder away, and join with a new token.",
+                    );
                 } else {
                     roll_back(&file, &mut service, was_running).await?;
                 }
@@ -92,19 +94,32 @@ async fn apply(
     let (was_reachable, makes_ca) = (checks::is_reachable_now(plan, current).await, plan.makes_lan_authority(current));
     let has_changed = file.change(&plan.settings(current, machine))? || checks::check_lan_authority(current).is_err();
     if has_changed || service.needs_restart() || !checks::is_serving(service.data()).await {
+        checks::check_disk(service.data()).await?;
         progress("Starting the node…");
         service.restart(plan.join.as_ref()).await?;
     }
     let nodes = KnownNodes::read(service.data())?;
-    if plan.join.is_none() {
-        require_invites(&nodes).await?;
-    } else if plan.relay.is_none()
-        && cluster_relays(&nodes).await?
+    if plan.join.is_none()
+        && let Err(error) = require_invites(&nodes).await
+    {
+        return members::check_inbound(service.data()).await.and(Err(error));
+    }
+    // Also without --join, which an interrupted join is finished without.
+    if plan.relay.is_none()
+        && nodes.members().len() > 1
+        && !file.had_set("relay")
+        && members::any_relays(&nodes).await?
         && file.change(&[("relay", Some("on".to_owned()))])?
     {
         service.restart(None).await?;
     }
     let mut warnings = checks::check_node(plan, &nodes, was_reachable).await?;
+    if !plan.skips_check && (plan.advertise.is_some() || plan.join.is_some()) {
+        warnings.extend(members::check_address(&nodes).await?);
+    } else if !plan.skips_check {
+        warnings.extend(members::check_inbound(service.data()).await.err().map(|error| format!("{error}.")));
+    }
+    warnings.extend(checks::check_disk(service.data()).await.err().map(|error| format!("{error}.")));
     if makes_ca && hosting::overview(&nodes).await?.has_accounts {
         warnings.push(NEW_CA_WARNING.to_owned());
     }
@@ -139,15 +154,6 @@ async fn set_policy(nodes: &KnownNodes, change: (&str, &str), untouched: &str) -
         progress(&format!("The cluster's policy now has {}={}.", change.0, change.1));
     }
     Ok(())
-}
-
-async fn cluster_relays(nodes: &KnownNodes) -> Result<bool, StartError> {
-    for (_, node) in nodes.clients()? {
-        if HostingClient::new(node.into_channel()).overview(Empty {}).await.is_ok_and(|it| it.get_ref().relays) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 /// Returns whether the node has joined. The other members then count on it, so it must go on.

@@ -92,7 +92,7 @@ impl Plan {
         (self.site.as_ref()?.url != before).then(|| {
             format!(
                 "The address was {before}. Browsers keep keys, history and passkeys under it, and start as new devices at the \
-                 new one. To undo this, run setup with the earlier address."
+                 new one. Other devices need `rockpool server add`. To undo this, run setup with the earlier address."
             )
         })
     }

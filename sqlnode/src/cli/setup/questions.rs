@@ -112,6 +112,9 @@ pub(super) fn make_plan(
         skips_check: matches.get_flag("skip-check"),
         has_other_members: false,
     };
+    if plan.email.as_ref().is_some_and(|it| !it.contains('@')) {
+        return Err(usage_error("--email must be an e-mail address"));
+    }
     let mut member = text("join").map(|text| parse_member(&text)).transpose().map_err(usage_error)?;
     let is_given = |id: &clap::Id| {
         id != "folder" && matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine)

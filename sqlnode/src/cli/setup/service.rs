@@ -194,15 +194,15 @@ impl Service {
         let (began, mut reported) = (Instant::now(), Instant::now());
         while let Err(why) = self.check_ready().await {
             if self.has_exited() {
-                let advice = join.map(|it| {
+                let cause = self.last_error().replace("own with --web", "own with --listen");
+                let advice = join.filter(|_| cause.contains("reach")).map(|it| {
                     format!(
                         "\nTo be joined, {} needs that port open, and `rockpool-node setup --advertise ITS_HOST`.",
                         it.member
                     )
                 });
                 return Err(StartError::Unreachable(format!(
-                    "the node did not start: {}{}",
-                    self.last_error(),
+                    "the node did not start: {cause}{}",
                     advice.unwrap_or_default()
                 )));
             }
@@ -210,6 +210,7 @@ impl Service {
                 return Err(why);
             }
             if reported.elapsed() > REPORT_INTERVAL {
+                super::members::check_inbound(&self.data).await?;
                 super::progress(&format!("Still waiting: {why}"));
                 reported = Instant::now();
             }

@@ -43,12 +43,12 @@ pub(super) async fn text(
         overview.ice_servers.first().filter(|url| url.starts_with("stun:")).map(|url| format!("UDP {}", port_of(url))),
     );
     if plan.advertise.is_some() || nodes.members().len() > 1 {
-        ports.push(format!("TCP {} between the nodes", port_of(&nodes.own_addresses().grpc)));
+        ports.push(format!("(between the nodes) TCP {}", port_of(&nodes.own_addresses().grpc)));
     }
     let rows = [
         ("address", if plan.site.is_some() { &overview.web_url } else { &overview.device_address }.as_str()),
         ("certificate", &certificate),
-        ("relay", if overview.relays { "on" } else { "off: some devices won't reach each other" }),
+        ("relay", if overview.relays { "on" } else { "off at this node: some of its devices won't reach each other" }),
         ("sign-ups", &overview.sign_ups),
         ("backups", backups),
         ("ports", &format!("{} must be open", ports.join(" and "))),
@@ -57,6 +57,13 @@ pub(super) async fn text(
     let mut text = String::from("\nRockpool is running.\n\n");
     text.extend(rows.map(|(name, value)| format!("  {name:13}{}\n", value.replace('\n', &format!("\n{:15}", "")))));
     text.extend(warnings.iter().map(|warning| format!("\nNote: {warning}\n")));
+    let native = overview.device_address.split('/').nth(2).unwrap_or_default();
+    if plan.site.as_ref().is_some_and(|site| site.url.address() != native) {
+        text += &format!(
+            "\nNote: Native devices use {native}, so open that port to them too. With `one_address = \"yes\"` in the settings they use \
+             the web address, but those of earlier releases can't pass a proxy.\n"
+        );
+    }
     if overview.sign_ups == "open" {
         text += &format!(
             "\nNote: {} To change that: {}\n",

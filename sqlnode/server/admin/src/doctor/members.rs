@@ -23,6 +23,7 @@ pub async fn check_members(members: &[Addresses], tls: &NodeTls, are_stateless: 
         findings.extend(of_member);
         reports.extend(report);
     }
+    findings.extend(join_all(reports.iter().map(|from| check_paths(from, &reports, tls))).await.into_iter().flatten());
     if !are_stateless {
         let non_voting: Vec<_> = reports.iter().flat_map(NodeReport::permanent_learners).collect();
         let votes = |member: &Addresses| !non_voting.contains(&member.node_id);
@@ -36,6 +37,19 @@ pub async fn check_members(members: &[Addresses], tls: &NodeTls, are_stateless: 
         findings.push(majority);
     }
     findings
+}
+
+/// Names the members that answer here but not to `from`. This host's own node answers here even behind a firewall.
+async fn check_paths(from: &NodeReport, answering: &[NodeReport], tls: &NodeTls) -> Vec<Finding> {
+    let Ok(client) = NodeClient::new(&from.addresses.grpc, tls) else { return Vec::new() };
+    let seen = client.status().await.into_iter().flat_map(|status| status.nodes);
+    let failures = seen.filter(|to| answering.iter().any(|it| it.addresses == to.addresses)).filter_map(|to| {
+        let Addresses { node_id, grpc, .. } = to.addresses;
+        Some(format!("{} can't reach {node_id} at {grpc}: {}", from.addresses.node_id, to.report.err()?))
+    });
+    failures
+        .map(|detail| Finding::new("members", Level::Problem, detail, "Open that port, or correct `advertise`"))
+        .collect()
 }
 
 /// Returns the findings, and the member's report if it answers.

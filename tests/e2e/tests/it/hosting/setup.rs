@@ -2,8 +2,8 @@ use std::fs;
 use std::net::TcpListener;
 
 use anyhow::Result;
-use rockpool_e2e::Node;
-use rockpool_e2e::node::http_get;
+use rockpool_e2e::node::{READY_DEADLINE, http_get};
+use rockpool_e2e::{Node, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{assert_fails, run, sign_up_by, start};
@@ -66,4 +66,49 @@ fn setup_takes_over_a_node_and_a_failed_change_leaves_it_working() -> Result<()>
     assert!(!run(&node, &["setup"])?.contains("The CA is new"));
     assert_ne!(process_of(&node), process, "the node loads the earlier CA");
     ann.must(&["whoami"]).map(drop)
+}
+
+#[test]
+fn further_nodes_follow_the_first_and_invites_name_one_that_answers() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (folder, first) = (folder.path(), start(&folder.path().join("first"), &["--stun", "off"])?);
+    let stopper = Stopper(&first);
+    run(&first, &["setup", "--lan", &first.web, "--listen", &first.web, "--relay", "on", "--backup-to", "off"])?;
+    let join = |name: &str| {
+        let mut node = Node::new(&folder.join(name))?;
+        node.start_with(
+            &["--join", &first.grpc, "--web", "off", "--stun", "off"].map(String::from),
+            Some(&first.token()?),
+        )?;
+        node.wait_ready().map(|()| node)
+    };
+    let (second, third) = (join("second")?, join("third")?);
+    let _stopper = Stopper(&third);
+    let site = format!("http://{0}/?cluster={0}/", first.web);
+    let invite = wait_until("the first node's site", READY_DEADLINE, || {
+        run(&second, &["invite"]).ok().filter(|it| it.contains(&site))
+    })?;
+    let ann = sign_up_by(folder, "ann", &invite)?;
+    ann.must(&["pool", "create", "reef"])?;
+    assert!(ann.must(&["pool", "invite", "reef"])?.to_string().contains(&site));
+
+    assert!(
+        run(&third, &["setup", "--lan", &third.web, "--listen", &third.web, "--relay", "off"])?
+            .contains("relay        off")
+    );
+    assert!(run(&third, &["setup"])?.contains("relay        off"));
+    let file = third.data.join("rockpool.toml");
+    fs::write(&file, fs::read_to_string(&file)?.replace("relay =", "#relay ="))?;
+    assert!(run(&third, &["setup"])?.contains("relay        on"));
+
+    let has_three_voters =
+        || second.status().ok().filter(|it| it.to_string().matches(r#""role":"follower""#).count() == 2);
+    wait_until("three voters", READY_DEADLINE, has_three_voters)?;
+    drop(stopper);
+    let made = wait_until("an invite without the dead node", READY_DEADLINE, || {
+        // A pool has a limited number of invites.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+        ann.must(&["pool", "invite", "reef"]).ok().filter(|it| !it.to_string().contains(&first.web))
+    })?;
+    sign_up_by(folder, "bob", made["invite"].as_str().unwrap()).map(drop)
 }
