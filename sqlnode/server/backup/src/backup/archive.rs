@@ -20,7 +20,9 @@ const DATA_FILE_PREFIX: &str = "data-";
 /// Returns true if a full backup may have a file of this name.
 pub(super) fn is_backup_file(name: &str) -> bool {
     let is_number = |text: &str| text.len() == 6 && text.bytes().all(|byte| byte.is_ascii_digit());
-    [MANIFEST_FILE, KEYS_FILE].contains(&name) || name.strip_prefix(DATA_FILE_PREFIX).is_some_and(is_number)
+    [MANIFEST_FILE, KEYS_FILE].contains(&name)
+        || name.strip_suffix(super::storage::TEMPORARY_SUFFIX) == Some(MANIFEST_FILE)
+        || name.strip_prefix(DATA_FILE_PREFIX).is_some_and(is_number)
 }
 
 /// Where a full backup goes, and what it includes.
@@ -83,7 +85,8 @@ impl<'a> BackupWriter<'a> {
         };
         let (data, is_encrypted) = (std::mem::take(&mut self.data), self.target.recipients.encrypts());
         let manifest = Manifest { summary, is_encrypted, losses, keys, data };
-        self.write_file(MANIFEST_FILE, manifest.encode().into_bytes()).await?;
+        // A partly written manifest would make an unfinished backup look damaged.
+        self.target.storage.create_atomically(MANIFEST_FILE, manifest.encode().into_bytes()).await?;
         self.unfinished.clear();
         Ok(manifest)
     }
