@@ -291,8 +291,15 @@ pub(super) fn print_pool_status(status: &StatusView) {
     say!("device    {}", format_device(&status.me));
     say!(
         "cluster   {}",
-        if status.cluster_connected { "connected" } else { "unreachable: chat continues, joining and inviting wait" }
+        if status.cluster_connected {
+            "connected"
+        } else {
+            "unreachable: links stay; new ones, joining and inviting wait"
+        }
     );
+    if let Some(why) = status.cluster_failure() {
+        say!("{}", wrap_to_terminal(format!("          {}", sanitize_line(why))));
+    }
     if let Some(problem) = status.problem.as_ref().filter(|problem| problem.kind != ProblemKind::Unreachable) {
         let label = if problem.can_write { "waiting  " } else { "read-only" };
         say!("{}", wrap_to_terminal(format!("{label} {}", sanitize_line(&problem.reason.text))));

@@ -36,7 +36,10 @@ pub async fn examine(home: &HomeFolder, mut servers: Vec<IceServer>) -> Report {
     let relays = endpoints().filter(|(_, at)| at.relays);
     let relays = join_all(relays.map(|(server, at)| async move { (at.carrier, try_relay(server, &at).await) }));
     ([found.ipv4, found.ipv6], found.relays) = tokio::join!(nat::classify_nat(&stun), relays);
-    found.unreachable = open_pool_status(home).await.map(|status| status.unreachable().to_vec()).unwrap_or_default();
+    if let Some(status) = open_pool_status(home).await {
+        found.unreachable = status.unreachable().to_vec();
+        found.pool_failure = status.cluster_failure().map(|why| why.replace(char::is_control, " "));
+    }
     verdict::evaluate(&found)
 }
 

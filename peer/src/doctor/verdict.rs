@@ -31,6 +31,8 @@ pub(super) struct Measurements {
     pub(super) has_pipes: bool,
     /// What the node says if an allowance of its relay is used up.
     pub(super) relay_shortage: Option<String>,
+    /// Why the open pool is not connected to the cluster.
+    pub(super) pool_failure: Option<String>,
     /// The devices that the open pool cannot link to.
     pub(super) unreachable: Vec<UnreachableDevice>,
 }
@@ -168,12 +170,17 @@ pub(super) fn evaluate(found: &Measurements) -> Report {
 }
 
 fn check_cluster(found: &Measurements) -> Check {
+    let purpose = "devices find each other there";
+    if let (None, Some(why)) = (&found.cluster_error, &found.pool_failure) {
+        let text = format!("answers, but the open pool is not connected: {why}");
+        return new_check("cluster", Verdict::NotMet, text, purpose, "if that lasts, tell whoever runs the server");
+    }
     let (verdict, text) = match &found.cluster_error {
         Some(error) => (Verdict::NotMet, error.clone()),
         None => (Verdict::Met, format!("answers in {} ms", found.round_trip.as_millis())),
     };
     let advice = "see to this first: line, clock and NAT are measured with its help";
-    new_check("cluster", verdict, text, "devices find each other there", advice)
+    new_check("cluster", verdict, text, purpose, advice)
 }
 
 fn check_member(device: &UnreachableDevice) -> Check {

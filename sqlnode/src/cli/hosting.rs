@@ -94,8 +94,10 @@ pub(super) fn policy(matches: &ArgMatches) -> Result<(), StartError> {
     if here == "open" && is_public {
         let _ = writeln!(std::io::stderr(), "{OPEN_WARNING}");
     }
-    if values.iter().any(|it| it.name == "sign_ups" && it.value != here) && !here.is_empty() {
-        let _ = writeln!(std::io::stderr(), "At this node sign-ups are {here}, by its own setting `sign_ups`.");
+    if let Some(rule) = values.iter().find(|it| it.name == "sign_ups" && it.value != here && !here.is_empty()) {
+        let is_valid = ["open", "invited", "closed"].contains(&rule.value.as_str());
+        let why = if is_valid { "by its own setting `sign_ups`" } else { "because the policy's value is invalid" };
+        let _ = writeln!(std::io::stderr(), "At this node sign-ups are {here}, {why}.");
     }
     if matches.get_flag("json") {
         let entries =

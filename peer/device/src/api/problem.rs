@@ -36,7 +36,7 @@ pub enum ProblemKind {
     Withheld,
     /// This device has no key of the pool yet, and cannot reach the cluster.
     NoKey,
-    /// No link can be made to some present devices.
+    /// No link can be made to the cluster, or to some present devices.
     #[doc(hidden)]
     Unreachable,
     /// A problem of a later release.
@@ -116,5 +116,12 @@ impl StatusView {
     #[doc(hidden)]
     pub fn unreachable(&self) -> &[UnreachableDevice] {
         self.problem.as_ref().map_or(&[], |problem| &problem.unreachable)
+    }
+
+    /// Returns why the latest attempt to connect this pool to the cluster failed.
+    #[doc(hidden)]
+    pub fn cluster_failure(&self) -> Option<&str> {
+        let problem = self.problem.as_ref().filter(|it| it.kind == ProblemKind::Unreachable && !self.cluster_connected);
+        Some(&problem?.reason.text)
     }
 }

@@ -98,7 +98,7 @@ impl OpenPool {
             ClusterEvent::Message(_) => {}
             ClusterEvent::Lost { text } => {
                 self.input(Input::Detached);
-                self.handle_cluster_lost();
+                self.handle_cluster_lost(&text);
                 self.publish_reachability(was_connected, &text);
             }
             ClusterEvent::Ended { reason, text } => {

@@ -85,8 +85,8 @@ impl OpenPool {
     }
 
     /// Handles a lost stream, or a failed attempt to open one.
-    pub(super) fn handle_cluster_lost(&mut self) {
-        self.recovery.has_lost_cluster = true;
+    pub(super) fn handle_cluster_lost(&mut self, why: &str) {
+        self.recovery.why_cluster_lost = Some(why.to_owned());
         self.copy_commits();
         self.check_for_divergence();
     }
@@ -178,9 +178,11 @@ impl OpenPool {
             let text = "the cluster holds back a change of this pool's members that it has signed itself, so members, \
                         invites and keys cannot change. Ask its operator";
             (ProblemKind::Withheld, text.to_owned().into())
-        } else if peer.lacks_pool_key() && !peer.is_attached() && self.recovery.has_lost_cluster {
+        } else if peer.lacks_pool_key() && !peer.is_attached() && self.recovery.why_cluster_lost.is_some() {
             let text = "this device has no key of the pool yet. It gets one when the cluster is reachable";
             (ProblemKind::NoKey, text.to_owned().into())
+        } else if let Some(why) = self.recovery.why_cluster_lost.clone().filter(|_| !peer.is_attached()) {
+            (ProblemKind::Unreachable, why.into())
         } else {
             (ProblemKind::Unreachable, super::reachability::warning(&unreachable)?)
         };

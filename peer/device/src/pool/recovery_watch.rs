@@ -23,7 +23,7 @@ pub(super) struct RecoveryWatch {
     /// The ticks until the cluster's list of members counts as complete again.
     pub(super) settling_ticks: u8,
     pub(super) is_checking: bool,
-    pub(super) has_lost_cluster: bool,
+    pub(super) why_cluster_lost: Option<String>,
     pub(super) sender: mpsc::Sender<CheckResult>,
     pub(super) results: mpsc::Receiver<CheckResult>,
 }
@@ -44,7 +44,7 @@ impl RecoveryWatch {
             needs_check: false,
             settling_ticks: 0,
             is_checking: false,
-            has_lost_cluster: false,
+            why_cluster_lost: None,
             sender,
             results,
         };

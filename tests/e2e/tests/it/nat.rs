@@ -38,5 +38,12 @@ fn doctor_uses_node_stun_server_and_status_reports_the_path() -> Result<()> {
     let mut linked = LinkedPair::begin(&ann, &bob)?;
     let path = linked.path(0)?;
     assert!(path["way"] == "direct" && path["to"]["device"] == "bob" && path["why"].is_null(), "{path}");
+
+    node.kill9()?;
+    rockpool_e2e::wait_until("the cause in the status", rockpool_e2e::node::READY_DEADLINE, || {
+        ann.must(&["status"])
+            .ok()
+            .filter(|it| it["cluster_connected"] == false && it["problem"]["kind"] == "unreachable")
+    })?;
     linked.end()
 }
