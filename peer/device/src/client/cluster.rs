@@ -392,7 +392,7 @@ impl Cluster {
             device_name: device.name,
             access_token: hex::encode(&tokens.access_token),
             refresh_token: hex::encode(&tokens.refresh_token),
-            access_expires_at_us: tokens.access_expires_at_us,
+            access_expires_at_us: local_expiry_us(tokens.access_expires_at_us),
         };
         let _held = self.shared.home.lock_session().await?;
         self.shared.home.save_session(&session)?;
@@ -563,8 +563,6 @@ impl Cluster {
                 && session.access_expires_at_us - now_us() > REFRESH_BEFORE_US
         };
         let session = self.shared.home.must_session()?;
-        // A device with a wrong clock may consider every token expired, or none. The cluster's clock decides, so a
-        // token is replaced only when a node rejected it or the local clock says that it is about to expire.
         if usable(&session) {
             return Ok(session.access_token);
         }
@@ -604,7 +602,7 @@ impl Cluster {
         let session = LoginSession {
             access_token: hex::encode(&tokens.access_token),
             refresh_token: hex::encode(&tokens.refresh_token),
-            access_expires_at_us: tokens.access_expires_at_us,
+            access_expires_at_us: local_expiry_us(tokens.access_expires_at_us),
             ..session
         };
         self.shared.home.save_session(&session)?;
@@ -636,6 +634,13 @@ fn add_bearer_token<T>(request: &mut Request<T>, token: &str) {
     request.metadata_mut().insert("authorization", value);
 }
 
+/// Returns when a new token expires by this device's clock. A fast clock would otherwise renew it for every call, until
+/// the cluster's rate limit. Guessing late does no harm, since a rejected token is renewed.
+fn local_expiry_us(by_cluster_us: i64) -> i64 {
+    const USE_MIN_US: i64 = 10 * 60 * 1_000_000;
+    by_cluster_us.max(now_us().saturating_add(REFRESH_BEFORE_US + USE_MIN_US))
+}
+
 fn now_us() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
@@ -662,6 +667,11 @@ mod tests {
             authority_pem: String::new(),
             cluster_id: String::new(),
         }
+    }
+
+    #[test]
+    fn new_token_is_usable_on_a_fast_clock() {
+        assert!(local_expiry_us(now_us() - 3_600_000_000) - now_us() > REFRESH_BEFORE_US);
     }
 
     #[test]
