@@ -89,4 +89,6 @@ test("without any WebRTC path, messages and files go through the node's relay un
 
   await ann.run("pool", "settings", "reef", "--relay", "off");
   await expect(tab.getByText(/Can't reach .*Ann.*refuses relay servers/)).toBeVisible();
+  await ann.run("pool", "settings", "reef", "--relay", "on");
+  await expect(tab.getByText(/By a relay: .*Ann/)).toBeVisible();
 });

@@ -247,6 +247,9 @@ fn check_relay(found: &Measurements, working: &[&str]) -> Check {
         let text = text.replace(char::is_control, " ");
         return new_check("relay", Verdict::Weak, text, purpose, "wait, or use a network that allows direct links");
     }
+    if found.cluster_error.is_some() && found.relays.is_empty() && !found.has_pipes {
+        return new_check("relay", Verdict::Unknown, "not measured".to_owned(), purpose, "see to the cluster first");
+    }
     let failed = found.relays.iter().filter(|(carrier, _)| !working.contains(&carrier.name()));
     let failed = failed.filter_map(|(carrier, tried)| Some(format!("{}: {}", carrier.name(), tried.as_ref().err()?)));
     let ways = Vec::from_iter(working.iter().copied().chain(found.has_pipes.then_some("the cluster's connection")));

@@ -63,6 +63,10 @@ impl Paths {
         self.0.iter().filter_map(|(id, it)| Some((*id, it.path.as_ref()?)))
     }
 
+    pub(super) fn pending(&self) -> impl Iterator<Item = ConnectionId> {
+        self.0.iter().filter(|(_, it)| it.path.is_none()).map(|(id, _)| *id)
+    }
+
     pub(super) fn path_views(&self, peer: &Peer) -> Vec<PathView> {
         self.link_views(peer).map(|link| link.path).collect()
     }

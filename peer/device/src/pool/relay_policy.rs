@@ -141,7 +141,9 @@ impl OpenPool {
         }
         self.work.push_back(Work::IceServers(self.relay_policy.usable_servers()));
         self.close_forbidden_connections();
-        if is_allowed && !self.peer().unreachable().is_empty() {
+        if is_allowed && before.is_some() {
+            // Attempts that began without the relay would run until their timeout.
+            self.paths.pending().for_each(|id| self.machine.handle_input(Input::Closed(id)));
             // This ends the backoff of the links that have failed.
             self.machine.handle_input(Input::NetworkChanged);
         }
