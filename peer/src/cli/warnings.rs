@@ -30,6 +30,9 @@ pub(super) fn explain_closed_pool(home: &HomeFolder, mut error: ApiError) -> Api
             home.set_ending(Some(&Ending::new(&ending.pool, ending.at_ms, ending.reason.as_deref(), true)));
         }
     }
+    if home.revoked_device().is_ok_and(|it| it.is_some()) {
+        error.message += "\nThis device was revoked, so it can't log in or open a pool. `history --pool POOL` works";
+    }
     take(home).iter().for_each(|warning| error.message += &format!("\n{}", format(warning)));
     error
 }

@@ -18,7 +18,7 @@ use wasm_bindgen_futures::spawn_local;
 
 use crate::browser::{Browser, Socket};
 
-const CLUSTER_UNREACHABLE_MESSAGE: &str = "the cluster can't be reached. Talking and transfers between connected devices go on; logging in, joining \
+const CLUSTER_UNREACHABLE_MESSAGE: &str = "the cluster can't be reached. Talking and transfers on direct links go on; logging in, joining \
     and inviting wait until it is back";
 
 pub(crate) struct WebTransport {

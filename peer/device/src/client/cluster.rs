@@ -548,7 +548,7 @@ impl Cluster {
         Err(ApiError::new(
             ErrorCode::Unavailable,
             format!(
-                "no node of the cluster can be reached ({}). Chat and transfers between connected devices continue; logging \
+                "no node of the cluster can be reached ({}). Chat and transfers on direct links continue; logging \
                  in, joining and inviting wait until it is back",
                 reasons.join("; ")
             ),

@@ -70,8 +70,7 @@ impl OpenPool {
 
     /// Executes the outputs of the pipes. Returns true once it has given the peer an input, whose outputs come first.
     pub(super) fn handle_pipe_outputs(&mut self) -> bool {
-        let is_allowed = self.machine.peer.ledger().is_none_or(|ledger| ledger.allows_relay());
-        self.pipes.machine.set_allowed(is_allowed && self.uplink.port.cluster().is_some());
+        self.permit_pipes();
         while let Some(output) = self.pipes.machine.poll_output() {
             match output {
                 PipeOutput::Peer(input) => {
@@ -93,6 +92,12 @@ impl OpenPool {
             }
         }
         false
+    }
+
+    /// Tells the pipes whether they may be used, which they must know before they see an offer.
+    pub(super) fn permit_pipes(&mut self) {
+        let is_allowed = self.allows_relay() && self.uplink.port.cluster().is_some();
+        self.pipes.machine.set_allowed(is_allowed);
     }
 
     fn open_pipe(&mut self, pipe: PipeId) {

@@ -140,6 +140,7 @@ impl OpenPool {
             return;
         }
         self.work.push_back(Work::IceServers(self.relay_policy.usable_servers()));
+        self.permit_pipes();
         self.close_forbidden_connections();
         if is_allowed && before.is_some() {
             // Attempts that began without the relay would run until their timeout.
