@@ -1,3 +1,5 @@
+mod histories;
+
 use std::net::SocketAddr;
 use std::time::Duration;
 
