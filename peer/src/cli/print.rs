@@ -294,7 +294,7 @@ pub(super) fn print_pool_status(status: &StatusView) {
         if status.cluster_connected {
             "connected"
         } else {
-            "unreachable: direct links stay; new ones, joining and inviting wait"
+            "unreachable: direct links stay; joining, inviting and links to other networks wait"
         }
     );
     if let Some(why) = status.cluster_failure() {

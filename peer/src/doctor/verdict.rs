@@ -241,6 +241,13 @@ fn describe_nat(nat: Nat) -> (&'static str, &'static str) {
     }
 }
 
+fn explain(relay_error: &str) -> &str {
+    match relay_error.contains("UnknownIssuer") {
+        true => "this device does not trust the issuer of the relay's certificate",
+        false => relay_error,
+    }
+}
+
 fn check_relay(found: &Measurements, working: &[&str]) -> Check {
     let purpose = "carries encrypted packets where there is no other way";
     if let Some(text) = &found.relay_shortage {
@@ -251,7 +258,8 @@ fn check_relay(found: &Measurements, working: &[&str]) -> Check {
         return new_check("relay", Verdict::Unknown, "not measured".to_owned(), purpose, "see to the cluster first");
     }
     let failed = found.relays.iter().filter(|(carrier, _)| !working.contains(&carrier.name()));
-    let failed = failed.filter_map(|(carrier, tried)| Some(format!("{}: {}", carrier.name(), tried.as_ref().err()?)));
+    let failed =
+        failed.filter_map(|(carrier, tried)| Some(format!("{}: {}", carrier.name(), explain(tried.as_ref().err()?))));
     let ways = Vec::from_iter(working.iter().copied().chain(found.has_pipes.then_some("the cluster's connection")));
     let works = (!ways.is_empty()).then(|| format!("works over {}", ways.join(", ")));
     let mut parts: Vec<_> = works.into_iter().chain(failed).collect();

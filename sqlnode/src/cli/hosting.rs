@@ -118,6 +118,10 @@ pub(super) fn invite(matches: &ArgMatches) -> Result<(), StartError> {
     }
     let (uses, ttl) = matches.get_one("uses").zip(matches.get_one("ttl")).expect("both have defaults");
     let link = block_on(create_invite(&nodes, *uses, *ttl))?;
+    if !link.starts_with("http") {
+        let _ =
+            writeln!(std::io::stderr(), "Phones can't open this link. `rockpool-node setup` gives the node a site.");
+    }
     let code = if std::io::stdout().is_terminal() { qr_text(&link) } else { String::new() };
     print_stdout(&format!("{code}{link}\n"))
 }

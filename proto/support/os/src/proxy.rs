@@ -47,7 +47,13 @@ async fn open_tunnel(proxy: &Intercept, target: Uri, timeout: Duration) -> io::R
         tunnel = tunnel.with_auth(credentials.clone());
     }
     match tokio::time::timeout(timeout, tunnel.oneshot(target)).await {
-        Ok(opened) => opened.map(TokioIo::into_inner).map_err(io::Error::other),
+        Ok(opened) => opened.map(TokioIo::into_inner).map_err(|error| match error.to_string() {
+            // The library's error type is private, and it drops the proxy's status.
+            text if text.ends_with("unsuccessful") => {
+                io::Error::other("it refuses the password or that address, or can't reach it")
+            }
+            _ => io::Error::other(error),
+        }),
         Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "no answer in time")),
     }
 }
@@ -111,6 +117,13 @@ mod tests {
         connect_with(&proxies, "pools.invalid:443", TIMEOUT).await.unwrap();
         let request = request.await.unwrap();
         assert!(request.starts_with("CONNECT pools.invalid:443 ") && request.contains("YW5uOnNlY3JldA=="), "{request}");
+    }
+
+    #[tokio::test]
+    async fn refusal_names_its_likely_causes() {
+        let (proxies, _request) = start_proxy("401 Unauthorized").await;
+        let error = connect_with(&proxies, "0.0.0.0:0", TIMEOUT).await.unwrap_err().to_string();
+        assert!(error.contains("refuses the password"), "{error}");
     }
 
     #[tokio::test]

@@ -76,7 +76,7 @@ impl From<DbError> for Status {
             }
             DbError::Disk { .. } => retryable(
                 RefusalKind::Unavailable,
-                "This node can't write to its disk. Nothing was changed; ask another one.",
+                "The server's disk is full or failing. Nothing was changed. If this lasts, tell whoever runs the server.",
             ),
             DbError::Stopping => {
                 retryable(RefusalKind::Unavailable, "This node is stopping. Nothing was changed; ask another one.")

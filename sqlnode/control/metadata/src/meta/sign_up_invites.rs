@@ -41,8 +41,7 @@ pub(crate) fn must_be_open(tx: &mut Tx<'_>, ticket: &[u8; 32]) -> Result<(), DbE
     let sql = "SELECT uses_left FROM meta.sign_up_invites \
                WHERE ticket_hash = $1 AND restore_id = $2 AND uses_left > 0 AND expires_at > $3";
     let params = [hash(ticket), uuid(&restore::latest_id(tx)?), time(tx.now_us())];
-    let text =
-        "This invite is used up or has expired. Ask whoever runs this cluster, or somebody in a pool, for a new one.";
+    let text = "This invite is used up, has expired or was ended. Ask whoever runs this cluster, or somebody in a pool, for a new one.";
     tx.query_opt(sql, &params)?.map(drop).ok_or_else(|| Refusal::new(RefusalKind::FailedPrecondition, text).into())
 }
 
