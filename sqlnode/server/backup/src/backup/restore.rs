@@ -14,6 +14,7 @@ use rockpool_cluster::error::StartError;
 use rockpool_cluster::identity::{
     Authority, ClusterId, DataFolder, Identity, IdentityRecord, Keyring, StoreState, write_atomically, write_pgpass,
 };
+use rockpool_cluster::listen::web::lan_authority_file;
 use rockpool_database::clock::ClockRecord;
 use rockpool_database::database::{Database, Environment, SystemEnvironment};
 use rockpool_runtime::{Engine, EngineOptions};
@@ -46,8 +47,8 @@ pub async fn restore(
     let node_id = first_node_id(point.facts.highest_node, environment);
     let identity = Identity { cluster_id: ClusterId(environment.random()), node_id };
     let saved_keys = point.base.read_keys().await?.filter(|_| with_keys);
-    let (saved_keyring, root_password) =
-        saved_keys.map_or((None, None), |keys| (Some(keys.keyring), keys.root_password));
+    let (saved_keyring, root_password, lan_authorities) =
+        saved_keys.map(|keys| (Some(keys.keyring), keys.root_password, keys.lan_authorities)).unwrap_or_default();
     let keyring = keyring.or(saved_keyring);
     let new_authority = keyring.is_none();
     let keyring = match keyring {
@@ -75,6 +76,9 @@ pub async fn restore(
     let (fingerprint, fresh_password, trusted_ms) = filled?;
 
     keyring.write(data)?;
+    for (host, pem) in &lan_authorities {
+        write_atomically(&lan_authority_file(data, host), pem, 0o600)?;
+    }
     if let Some(password) = fresh_password.as_ref().or(root_password.as_ref()) {
         write_pgpass(data, password)?;
     }

@@ -3,6 +3,7 @@
 //! People add it to their phones, so its name constraints limit it to this node's host: whoever steals its key cannot
 //! pose as any other site. It is separate from the cluster's CA, which has no such limit.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -35,6 +36,16 @@ pub(super) struct LanAuthority {
 /// Returns the file with the certificate and the key of the CA for `host`.
 pub fn lan_authority_file(data: &Path, host: &str) -> PathBuf {
     data.join(format!("tls/lan-ca-{host}.pem"))
+}
+
+/// Returns those files by host. One that the node can't read is not in use, and is left out.
+pub fn read_lan_authorities(data: &Path) -> Result<BTreeMap<String, Zeroizing<Vec<u8>>>, StartError> {
+    let folder = data.join("tls");
+    let entries = std::fs::read_dir(&folder).map_err(StartError::io("read", &folder))?;
+    Ok(BTreeMap::from_iter(entries.flatten().filter_map(|entry| {
+        let host = entry.file_name().to_str()?.strip_prefix("lan-ca-")?.strip_suffix(".pem")?.to_owned();
+        Some((host, Zeroizing::new(read_small_file(&entry.path()).ok()??.into_bytes())))
+    })))
 }
 
 impl LanAuthority {

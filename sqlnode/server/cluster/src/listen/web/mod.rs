@@ -22,7 +22,7 @@ mod trust;
 mod tunnel;
 
 pub use acme::acme_certificate_file;
-pub use lan_ca::lan_authority_file;
+pub use lan_ca::{lan_authority_file, read_lan_authorities};
 
 use std::net::SocketAddr;
 use std::sync::Arc;
