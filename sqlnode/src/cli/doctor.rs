@@ -36,11 +36,12 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     findings.extend(check_certificates(&config, nodes.tls(), own, now_s));
     findings.extend(block_on(async {
         let (members, overview) = (nodes.members(), super::hosting::overview(&nodes).await.ok());
-        let (members, ice) = tokio::join!(
+        let (members, ice, site) = tokio::join!(
             check_members(&members, nodes.tls(), is_stateless(&config.data)),
-            check_ice_servers(&config, overview.as_ref(), now_s * 1_000_000)
+            check_ice_servers(&config, overview.as_ref(), now_s * 1_000_000),
+            async { if overview.is_some() { super::setup::check_site(&config, &nodes).await } else { None } }
         );
-        Ok([members, ice, overview.as_ref().map(check_access).unwrap_or_default()].concat())
+        Ok([members, ice, Vec::from_iter(site), overview.as_ref().map(check_access).unwrap_or_default()].concat())
     })?);
     findings.sort_by_key(|finding| finding.check);
     findings.dedup_by(|next, first| next.detail == first.detail);

@@ -43,10 +43,11 @@ pub(super) fn prepare(plan: &Plan, service: &mut Service) -> Result<Option<Strin
     Ok(Some(destination))
 }
 
-/// Returns the line for the summary.
+/// Returns the line for the summary. With `may_have_new_ca`, a full backup is taken, since only those hold keys.
 pub(super) async fn schedule(
     plan: &Plan,
     to: Option<String>,
+    may_have_new_ca: bool,
     service: &Service,
     nodes: &KnownNodes,
 ) -> Result<String, StartError> {
@@ -69,9 +70,13 @@ pub(super) async fn schedule(
             if nodes.members().len() > 1 && check_destination(nodes, &existing.destination).await.is_err() {
                 return Ok(format!("AT RISK, since not every node can write to {}: {shared}", existing.destination));
             }
+            if may_have_new_ca {
+                let mut command = schedule_command(service, &existing.destination, Some(existing))?;
+                output_of(command.args(existing.recipients.is_empty().then_some("--unencrypted"))).map_err(failed)?;
+            }
             existing.destination.clone()
         }
-        (None, Some(_)) => return output_of(schedule_command(service)?.arg("--off")).map(|_| "off".to_owned()),
+        (None, Some(_)) => return output_of(base_command(service)?.arg("--off")).map(|_| "off".to_owned()),
         (_, None) if plan.backup_to.is_none() && nodes.members().len() > 1 => return Ok(format!("NONE: {shared}")),
         (None, None) => return Ok("off".to_owned()),
         (Some(to), None) => set_schedule(&to, None, service).map(|()| to).map_err(failed)?,
@@ -93,15 +98,15 @@ fn refusal_file(service: &Service) -> PathBuf {
     key_file(service).with_extension("off")
 }
 
-fn schedule_command(service: &Service) -> Result<Command, StartError> {
+fn base_command(service: &Service) -> Result<Command, StartError> {
     let mut command = Command::new(this_program()?);
     command.args(["backup", "schedule", "--data"]).arg(service.data());
     Ok(command)
 }
 
-/// Sets the destination. The keys and intervals of an existing schedule stay.
-fn set_schedule(to: &str, existing: Option<&BackupSchedule>, service: &Service) -> Result<(), StartError> {
-    let (mut command, key) = (schedule_command(service)?, key_file(service));
+/// Returns the command that sets the destination. The keys and intervals of an existing schedule stay.
+fn schedule_command(service: &Service, to: &str, existing: Option<&BackupSchedule>) -> Result<Command, StartError> {
+    let mut command = base_command(service)?;
     command.args(["--to", to]);
     if let Some(old) = existing {
         let times = [("every", old.every_seconds), ("full-every", old.full_every_seconds), ("keep", old.keep_seconds)];
@@ -110,6 +115,12 @@ fn set_schedule(to: &str, existing: Option<&BackupSchedule>, service: &Service) 
             .args(old.without_keys.then_some("--without-keys"));
         command.args(old.recipients.iter().map(|key| format!("--encrypt-to={key}")));
     }
+    Ok(command)
+}
+
+/// Sets the destination, and makes a key if the schedule has none.
+fn set_schedule(to: &str, existing: Option<&BackupSchedule>, service: &Service) -> Result<(), StartError> {
+    let (mut command, key) = (schedule_command(service, to, existing)?, key_file(service));
     if existing.is_none_or(|old| old.recipients.is_empty()) {
         // The operator may have moved the private key away.
         let public = key.with_extension("key.pub");

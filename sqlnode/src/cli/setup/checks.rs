@@ -10,7 +10,7 @@ use hyper::{Request, StatusCode};
 use hyper_rustls::HttpsConnectorBuilder;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
-use rockpool_admin::doctor::{Level, check_own_stun};
+use rockpool_admin::doctor::{Finding, Level, check_health, check_own_stun};
 use rockpool_backup::backup::usage_error;
 use rockpool_cluster::cluster::describe_anonymously;
 use rockpool_cluster::config::{DEFAULT_WEB_ADDRESS, NodeConfig, WebAddress, WebUrl};
@@ -120,10 +120,7 @@ pub(super) async fn check_node(
     }
     super::progress(&format!("Testing {url}…"));
     if *case == Case::Proxy {
-        let checked =
-            tokio::time::timeout(REQUEST_TIMEOUT, check_proxy(url, Fingerprint::of(&nodes.tls().authority))).await;
-        let checked = checked.unwrap_or_else(|_| Err("it does not answer".to_owned()));
-        checked.map_err(|why| {
+        check_proxy(url, nodes).await.map_err(|why| {
             let advice = match why.contains("invalid peer certificate") {
                 true => {
                     "Give the proxy a certificate that browsers trust. For your own CA, set SSL_CERT_FILE.".to_owned()
@@ -148,9 +145,34 @@ pub(super) async fn check_node(
         }
         warnings.push(format!("{cause}. Some routers allow that only from outside; devices at home then need the name in the router's DNS."));
     }
-    let stun = check_own_stun(&overview(nodes).await?).await.into_iter().filter(|finding| finding.level != Level::Ok);
-    warnings.extend(stun.map(|it| format!("{}. {}.", it.detail, it.advice.unwrap_or_default())));
+    warnings.extend(as_warnings(check_own_stun(&overview(nodes).await?).await));
     Ok(warnings)
+}
+
+/// Returns what `doctor` would say about the node's own state, such as a clock that it doubts.
+pub(super) async fn health_warnings(nodes: &KnownNodes) -> Result<Vec<String>, StartError> {
+    Ok(as_warnings(check_health(nodes.own_addresses().node_id, nodes.local_node_client()?).await))
+}
+
+fn as_warnings(findings: Vec<Finding>) -> Vec<String> {
+    findings.into_iter().filter_map(|it| Some(format!("{}. {}.", it.detail, it.advice?))).collect()
+}
+
+/// Tests a running node's address for `doctor`. A failure is a warning, because some addresses work from outside only.
+pub(in crate::cli) async fn check_site(config: &NodeConfig, nodes: &KnownNodes) -> Option<Finding> {
+    let Site { case, url } = Site::of(config)?;
+    let (failure, advice) = match case {
+        Case::Proxy => {
+            (check_proxy(&url, nodes).await.err(), "Check the proxy. `rockpool-node setup` prints its configuration")
+        }
+        Case::Public | Case::Lan => (
+            describe_anonymously(&url.address(), nodes.tls()).await.is_none().then(|| "no node answers".to_owned()),
+            "Check the address, the firewall and the router's port forwarding. Some routers forward only from outside",
+        ),
+    };
+    let Some(why) = failure else { return Some(Finding::ok("address", format!("{url} leads to the cluster"))) };
+    let detail = format!("{url} does not lead to the cluster from this host: {why}");
+    Some(Finding { check: "address", level: Level::Warning, detail, advice: Some(advice) })
 }
 
 async fn wait_for_certificate(url: &WebUrl, nodes: &KnownNodes) -> Result<(), StartError> {
@@ -202,7 +224,12 @@ fn certificate_remedy(problem: &str) -> &'static str {
     }
 }
 
-async fn check_proxy(url: &WebUrl, fingerprint: Fingerprint) -> Result<(), String> {
+async fn check_proxy(url: &WebUrl, nodes: &KnownNodes) -> Result<(), String> {
+    let checked = tokio::time::timeout(REQUEST_TIMEOUT, ask_proxy(url, Fingerprint::of(&nodes.tls().authority))).await;
+    checked.unwrap_or_else(|_| Err("it does not answer".to_owned()))
+}
+
+async fn ask_proxy(url: &WebUrl, fingerprint: Fingerprint) -> Result<(), String> {
     let tls =
         HttpsConnectorBuilder::new().with_provider_and_platform_verifier(rustls::crypto::ring::default_provider());
     let tls = tls.map_err(|error| format!("this machine trusts no certificate ({error}); install ca-certificates"))?;

@@ -17,6 +17,7 @@ mod summary;
 use std::io::Write;
 use std::time::Duration;
 
+pub(super) use checks::check_site;
 use clap::ArgMatches;
 use config_file::ConfigFile;
 use plan::{Machine, Plan, Site};
@@ -35,6 +36,9 @@ use super::{block_on, hosting, print_stdout};
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(45);
 const NEW_CA_WARNING: &str = "The CA is new, so no phone trusts it yet. To keep an earlier one for this address, copy its \
                               tls/lan-ca-*.pem into this data folder, and run setup again.";
+const ADMITTED_ADVICE: &str = "This node was admitted, but setup failed. Correct the cause below, and run setup again without \
+                               --join. If a member's own --advertise was wrong, correct that, stop this node, move its \
+                               data folder away, and join with a new token.";
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let mut service = Service::find(matches.get_one("folder"))?;
@@ -48,6 +52,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     block_on(async {
         checks::check_name(&plan, &current).await?;
         let (was_running, backup_to) = (service.is_running(), backups::prepare(&plan, &mut service)?);
+        let may_have_new_ca = plan.makes_lan_authority(&current) || checks::check_lan_authority(&current).is_err();
         let applied = tokio::select! {
             biased;
             () = interrupted() => Err(StartError::Unfinished("interrupted".to_owned())),
@@ -57,10 +62,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
             Ok(applied) => applied,
             Err(error) => {
                 if is_new && plan.join.is_some() && keep_if_joined(&mut service).await? {
-                    progress(
-                        "This node was admitted. Run setup again, without --join. If a member's own --advertise was wrong, \
-                     correct that, stop this node, move its data folder away, and join with a new token.",
-                    );
+                    progress(ADMITTED_ADVICE);
                 } else {
                     roll_back(&file, &mut service, was_running).await?;
                 }
@@ -68,7 +70,7 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
             }
         };
         service.enable()?;
-        let backups = backups::schedule(&plan, backup_to, &service, &nodes).await;
+        let backups = backups::schedule(&plan, backup_to, may_have_new_ca, &service, &nodes).await;
         let backups_line = backups.as_deref().unwrap_or("FAILED: see below");
         warnings.extend(plan.warning(&current).into_iter().chain(service.warning()));
         print_stdout(&summary::text(&plan, &service, &nodes, backups_line, &warnings).await?)?;
@@ -111,6 +113,7 @@ async fn apply(
         && members::any_relays(&nodes).await?
         && file.change(&[("relay", Some("on".to_owned()))])?
     {
+        checks::check_disk(service.data()).await?;
         service.restart(None).await?;
     }
     let mut warnings = checks::check_node(plan, &nodes, was_reachable).await?;
@@ -120,6 +123,7 @@ async fn apply(
         warnings.extend(members::check_inbound(service.data()).await.err().map(|error| format!("{error}.")));
     }
     warnings.extend(checks::check_disk(service.data()).await.err().map(|error| format!("{error}.")));
+    warnings.extend(checks::health_warnings(&nodes).await?);
     if makes_ca && hosting::overview(&nodes).await?.has_accounts {
         warnings.push(NEW_CA_WARNING.to_owned());
     }

@@ -61,6 +61,12 @@ impl Lab {
             .run(&format!(r#"psql -Xq "$('{}' address --sql --data '{data}')" -c "{statement}""#, node.display()))
     }
 
+    /// Fails unless the node's `doctor` prints this word.
+    pub fn expect_from_doctor(&self, word: &str) -> Result<()> {
+        let (node, data) = (binary("rockpool-node")?, self.node.data.display());
+        self.internet.run(&format!("('{}' doctor --data '{data}' || true) | grep -F '{word}'", node.display()))
+    }
+
     pub fn web_url(&self) -> Result<String> {
         Ok(format!("https://{}", self.web_host().context("this lab's node serves no browsers")?))
     }

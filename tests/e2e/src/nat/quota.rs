@@ -27,6 +27,7 @@ pub(crate) fn check_stall_and_resumption(lab: &mut Lab) -> Result<()> {
         host.run(&["doctor"])?.stdout.contains("relay_node_bytes"),
         "the sender's doctor does not name the allowance"
     );
+    lab.expect_from_doctor("relay_node_bytes")?;
     (0..5).try_for_each(|round| linked.talk(&format!("{round}{}", " long".repeat(300))))?;
 
     lab.run_sql("DELETE FROM meta.policy WHERE name = 'relay_node_bytes'")?;

@@ -57,6 +57,19 @@ fn restart_without_flags_keeps_sign_ups_closed_and_the_latest_address() -> Resul
 }
 
 #[test]
+fn doctor_names_a_dead_proxy_and_vouches_for_no_stopped_relay() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (mut node, url) = (Node::new(&folder.path().join("node"))?, format!("https://127.0.0.1:{}", free_port()?));
+    start_with(&mut node, &["--web-url", &url, "--relay", "on", "--stun", "off"])?;
+    let (_, findings) = run_doctor(&node, &Vec::new())?;
+    assert!(findings.contains(&format!("warning address {url}")) && findings.contains("ok turn"), "{findings}");
+    node.kill9()?;
+    let (_, findings) = run_doctor(&node, &Vec::new())?;
+    assert!(!findings.contains("ok turn"), "{findings}");
+    Ok(())
+}
+
+#[test]
 fn status_and_doctor_fail_without_a_majority() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(folder.path(), 2)?;

@@ -22,7 +22,7 @@ pub(super) async fn describe(hosting: &HostingService) -> Value {
         "stun": overview.ice_servers.iter().any(|url| !is_relay(url)),
         "turn": overview.ice_servers.iter().any(|url| is_relay(url)),
         "relays": overview.relays,
-        "is_relay_used_up": hosting.reach.relay.get().is_some_and(|relay| relay.is_used_up()),
+        "is_relay_used_up": overview.is_relay_used_up,
         "certificate": certificate,
         "sign_ups": overview.sign_ups,
         "is_public": overview.is_public,

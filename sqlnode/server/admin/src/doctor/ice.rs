@@ -27,13 +27,22 @@ pub async fn check_ice_servers(config: &NodeConfig, running: Option<&OverviewRep
         findings.extend(check_own_stun(overview).await);
     }
     if running.map_or(config.access.relay, |overview| overview.relays) {
-        findings.push(Finding::ok("turn", "the node's relay is on; `rockpool doctor` on a device tests it".to_owned()));
+        findings.extend(running.map(judge_own_relay));
     } else if !urls.iter().any(|url| is_relay(url)) {
         let advice =
             "Devices behind strict NATs can't reach each other. Run `rockpool-node setup`, or set `relay` to on";
         findings.push(Finding::new("turn", Level::Warning, "no TURN server is configured".to_owned(), advice));
     }
     findings
+}
+
+fn judge_own_relay(overview: &OverviewReply) -> Finding {
+    let detail = match overview.is_relay_used_up {
+        true => "the node's daily relay allowance is used up, so files stall",
+        false => "the node's relay is on; `rockpool doctor` on a device tests it",
+    };
+    let advice = "Wait, or raise `relay_node_bytes` with `rockpool-node policy`";
+    Finding::new("turn", Level::of(false, overview.is_relay_used_up), detail.to_owned(), advice)
 }
 
 /// Checks the first server that a node announces, which is its own. A host may be unable to reach its public address.

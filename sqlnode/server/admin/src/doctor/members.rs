@@ -120,7 +120,7 @@ fn judge_clock(node: &str, offset: Duration) -> Finding {
 fn judge_majority(answering: usize, members: usize) -> Finding {
     let advice = match answering * 2 > members {
         true => "Two nodes fail twice as often as one, since both are needed. Add a third",
-        false => "Without a majority the cluster serves nothing. Start the other nodes",
+        false => "Without a majority the cluster serves nothing. Start each node that does not answer",
     };
     let level = Level::of(answering * 2 <= members, members == 2);
     Finding::new("members", level, format!("{answering} of {members} answer"), advice)

@@ -16,3 +16,5 @@ pub use finding::{Finding, Level};
 pub use host::check_host;
 pub use ice::{check_ice_servers, check_own_stun};
 pub use members::check_members;
+#[doc(hidden)]
+pub use safeguards::check_health;

@@ -11,7 +11,7 @@ use super::finding::{Finding, Level};
 
 const PREPARED_WARNING_SECONDS: u64 = 600;
 
-pub(super) async fn check_health(node: NodeId, client: NodeClient) -> Vec<Finding> {
+pub async fn check_health(node: NodeId, client: NodeClient) -> Vec<Finding> {
     match OperationsClient::new(client.into_channel()).health(Empty {}).await {
         Ok(reply) => judge_health(node, reply.into_inner()),
         Err(status) if status.code() == Code::Unimplemented => Vec::new(),

@@ -76,6 +76,7 @@ impl HostingService {
             device_address: format!("rockpool://{}/#{}", self.address(), self.fingerprint()),
             certificate: self.reach.certificate.as_ref().map(CertificateStatus::to_wire),
             relays: self.reach.relay.get().is_some(),
+            is_relay_used_up: self.reach.relay.get().is_some_and(|relay| relay.is_used_up()),
             ice_servers: self.reach.ice_servers.clone(),
             sign_ups: sign_ups.to_owned(),
             has_accounts,

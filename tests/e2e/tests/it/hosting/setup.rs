@@ -61,6 +61,10 @@ fn setup_takes_over_a_node_and_a_failed_change_leaves_it_working() -> Result<()>
     let authority = node.data.join(format!("tls/lan-ca-{}.pem", node.web.split(':').next().unwrap()));
     fs::rename(&authority, folder.join("ca"))?;
     assert!(run(&node, &["setup"])?.contains("The CA is new"));
+    let restored = Node::new(&folder.join("restored"))?;
+    let [backups, key] = ["-backups", "-backup.key"].map(|ending| format!("{}{ending}", node.data.display()));
+    run(&restored, &["restore", "--from", &backups, "--identity", &key])?;
+    assert!(fs::read(restored.data.join(authority.strip_prefix(&node.data)?))? == fs::read(&authority)?);
     fs::rename(folder.join("ca"), &authority)?;
     let process = process_of(&node);
     assert!(!run(&node, &["setup"])?.contains("The CA is new"));
