@@ -47,3 +47,24 @@ fn doctor_uses_node_stun_server_and_status_reports_the_path() -> Result<()> {
     })?;
     linked.end()
 }
+
+#[test]
+fn members_hear_of_a_refusal_from_an_owner_who_is_not_in_the_pool() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = rockpool_e2e::Cluster::start(folder.path(), 1)?;
+    let address = cluster.nodes[0].address()?;
+    let (ann, bob) = (Device::new(folder.path(), "ann", &address)?, Device::new(folder.path(), "bob", &address)?);
+    for device in [&ann, &bob] {
+        device.sign_up(&device.name, &device.name, "correct horse battery")?;
+    }
+    ann.must(&["pool", "create", "reef"])?;
+    bob.must_with(&["pool", "join", "-"], ann.must(&["pool", "invite", "reef"])?["invite"].as_str().unwrap())?;
+    let mut open = bob.open("reef")?;
+    // With the harness's margin, still shorter than the interval at which an idle device asks by itself.
+    let patience = std::time::Duration::from_secs(8);
+    for (switch, news) in [("off", "now refuses"), ("on", "now allows")] {
+        ann.must(&["pool", "settings", "reef", "--relay", switch])?;
+        open.wait_for(news, patience, |event| event.to_string().contains(news))?;
+    }
+    Ok(())
+}

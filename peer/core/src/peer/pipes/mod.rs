@@ -123,6 +123,8 @@ impl Pipes {
     pub fn set_allowed(&mut self, is_allowed: bool) {
         if std::mem::replace(&mut self.is_allowed, is_allowed) && !is_allowed {
             Vec::from_iter(self.connections.keys().copied()).into_iter().for_each(|id| self.give_up(id));
+            // The cluster may have known first. Its refusal must not outlast the pool's.
+            self.refused_until = Time::default();
         }
     }
 

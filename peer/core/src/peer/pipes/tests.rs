@@ -29,10 +29,14 @@ impl Pair {
         let mut pair = Pair { ends: [end(0), end(128)], now: Time(0) };
         pair.ends[0].pipes.set_allowed(true);
         pair.ends[1].pipes.set_allowed(second_allows);
-        let sdp = pair.describe(0, LinkCommand::CreateOffer { connection: ID, ice_restart: false });
-        let sdp = pair.describe(1, LinkCommand::AcceptOffer { connection: ID, sdp });
-        pair.ends[0].pipes.handle_command(pair.now, LinkCommand::AcceptAnswer { connection: ID, sdp });
+        pair.negotiate();
         pair
+    }
+
+    fn negotiate(&mut self) {
+        let sdp = self.describe(0, LinkCommand::CreateOffer { connection: ID, ice_restart: false });
+        let sdp = self.describe(1, LinkCommand::AcceptOffer { connection: ID, sdp });
+        self.ends[0].pipes.handle_command(self.now, LinkCommand::AcceptAnswer { connection: ID, sdp });
     }
 
     fn piped(seed: u8) -> Pair {
@@ -183,6 +187,21 @@ fn failure_of_webrtc_is_held_back_until_the_pipe_fails_too() {
         pair.drain(side);
     }
     assert_eq!((pair.is_closed(0), pair.is_closed(1)), (true, false));
+}
+
+#[test]
+fn clusters_refusal_ends_with_the_pools() {
+    let mut pair = Pair::new(0, true);
+    pair.wait(PATIENCE);
+    for end in &mut pair.ends {
+        end.pipes.handle_event(pair.now, end.open.unwrap(), PipeEvent::Refused);
+        end.pipes.handle_command(pair.now, LinkCommand::Close(ID));
+        end.pipes.set_allowed(false);
+        end.pipes.set_allowed(true);
+    }
+    pair.negotiate();
+    pair.wait(PATIENCE);
+    assert!(pair.ends.iter().all(|end| end.open.is_some()));
 }
 
 #[test]

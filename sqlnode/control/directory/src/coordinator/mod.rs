@@ -239,7 +239,12 @@ impl<C: Clone + PartialEq> Coordinator<C> {
             let former = former.map(|(account, member)| {
                 Message::FormerMember(self.snapshot.former.get(account).unwrap_or(&member.card).clone())
             });
-            for message in changed.chain(former).collect::<Vec<_>>() {
+            let mut messages = Vec::from_iter(changed.chain(former));
+            if messages.is_empty() && self.snapshot.change_number > before.change_number {
+                // A setting has changed. Any member's card makes devices fetch the ledger.
+                messages.extend(self.snapshot.members.values().next().map(|it| Message::Member(it.card.clone())));
+            }
+            for message in messages {
                 self.send_to_all(None, message);
             }
         } else {

@@ -32,6 +32,9 @@ impl Ledgers for Services {
         let caller = self.authenticate_for(call, request.metadata()).await?;
         let (pool, request) = LedgerRequest::from_wire(request.into_inner()).map_err(rule_violation_error)?;
         let sequencer = &self.shared.sequencer;
+        let act = request.commit.as_ref().map(Commit::act);
+        // No link brings such a commit if its author has not opened the pool, or is cut off.
+        let is_setting = act.is_some_and(|act| act.mailbox_setting().or(act.relay_setting()).is_some());
         let exchanged = self.database().transaction(|tx| {
             must_belong(tx, pool, caller.account)?;
             let now_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
@@ -58,6 +61,9 @@ impl Ledgers for Services {
                 pool_names::follow_ledger(tx, pool, &ledger)?;
                 epoch = ordered.epoch();
                 changes.iter().try_for_each(|change| stored_messages::follow_ledger(tx, pool, epoch, *change))?;
+                if is_setting {
+                    accounts::touch_pool(tx, pool)?;
+                }
                 if commit.act().mailbox_setting().is_some() || !changes.is_empty() {
                     mailbox::prune(tx, pool, &ledger)?;
                 }
@@ -79,7 +85,7 @@ impl Ledgers for Services {
         if changes.iter().any(|change| matches!(change, LedgerChange::Announced(_))) {
             self.push_to(pool, move |account, _| account != caller.account);
         }
-        if !changes.is_empty() {
+        if is_setting || !changes.is_empty() {
             self.evict_and_refresh(pool, withdrawn);
         }
         Ok(Response::new(reply))
