@@ -18,6 +18,7 @@ mod changes;
 mod doctor;
 mod example_config;
 mod folder;
+mod folder_watch;
 mod hosting;
 mod join_folder;
 mod manual;

@@ -85,6 +85,9 @@ async fn serve(start: StartConfig, flags: Flags, join: JoinFolders) -> Result<()
         started = starting => started?,
         () = signalled() => return Ok(()),
     };
+    if let Err(error) = super::folder_watch::start(node.folder().store_path()) {
+        tracing::warn!(%error, "the data folder can't be watched; don't move it while the node runs");
+    }
     if let Err(error) = start.save().and_then(|()| config.remember_addresses(&flags)) {
         tracing::warn!(%error, "this node's settings could not be saved; pass the same flags at each start");
     }

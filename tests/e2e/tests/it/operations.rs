@@ -70,6 +70,21 @@ fn doctor_names_a_dead_proxy_and_vouches_for_no_stopped_relay() -> Result<()> {
 }
 
 #[test]
+fn node_whose_folder_is_moved_ends_and_starts_on_the_moved_one() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (mut node, moved) = (Node::new(&folder.path().join("node"))?, folder.path().join("moved"));
+    start_with(&mut node, &[])?;
+    assert!(node.run(&["policy", "push_contact=ann@example.org"])?.status.success());
+    std::fs::rename(&node.data, &moved)?;
+    assert!(!node.process.take().unwrap().wait(Duration::from_secs(30))?.success());
+    assert!(std::fs::read_to_string(&node.log)?.contains("was moved"));
+    node.data = moved;
+    start_with(&mut node, &[])?;
+    assert!(String::from_utf8(node.run(&["policy"])?.stdout)?.contains("ann@example.org"));
+    Ok(())
+}
+
+#[test]
 fn status_and_doctor_fail_without_a_majority() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::start(folder.path(), 2)?;
