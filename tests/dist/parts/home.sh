@@ -147,7 +147,7 @@ one_more_node() {
   grep -E 'relay +on' "$home/setup.out"
   grep -E 'sign-ups +invited' "$home/setup.out"
   grep -E 'backups +AT RISK' "$home/setup.out"
-  exits 4 "correct --advertise" setup 5 --advertise "$SUBNET.99"
+  exits 4 "correct --advertise" on 5 rockpool-node setup --advertise "$SUBNET.99"
   meet nodes symmetric symmetric "relayed (UDP" https://host4.test
   power_off 5
   power_off 4
