@@ -268,10 +268,13 @@ fn check_relay(found: &Measurements, working: &[&str]) -> Check {
         _ if !ways.is_empty() => (Verdict::Met, parts.join("; ")),
         _ if !found.relays.is_empty() => (Verdict::NotMet, parts.join("; ")),
         _ if !found.is_cluster_remote => (Verdict::Unknown, "none is named".to_owned()),
-        Some(_) => (Verdict::Weak, "the cluster offers none, so devices in some networks can't be reached".to_owned()),
+        Some(_) => (
+            Verdict::Weak,
+            "the node that answered offers none, so devices in some networks can't be reached".to_owned(),
+        ),
         None => (
             Verdict::NotMet,
-            "the cluster offers no STUN or relay, so devices in other homes can't be reached".to_owned(),
+            "the node that answered offers no STUN or relay, so devices in other homes can't be reached".to_owned(),
         ),
     };
     new_check("relay", verdict, text, purpose, ASK_FOR_RELAY)

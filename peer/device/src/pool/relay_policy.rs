@@ -36,12 +36,24 @@ pub(super) struct RelayPolicy {
 impl RelayPolicy {
     /// Returns what is lacking when no path to a device works.
     pub(super) fn obstacle(&self) -> Obstacle {
-        let has_relay = self.servers.iter().flat_map(|server| &server.urls).any(|url| is_turn(url));
-        match (has_relay || self.has_gathered.1, !self.servers.is_empty() || self.has_gathered.0) {
+        match (self.offered().1 || self.has_gathered.1, !self.servers.is_empty() || self.has_gathered.0) {
             (false, false) => Obstacle::NoServers,
             _ if self.refuses() => Obstacle::RelayRefused,
             (false, true) => Obstacle::NoRelay,
             (true, _) => Obstacle::NoPath,
+        }
+    }
+
+    /// Returns whether the cluster offers any server, and a relay.
+    fn offered(&self) -> (bool, bool) {
+        (!self.servers.is_empty(), self.servers.iter().flat_map(|server| &server.urls).any(|url| is_turn(url)))
+    }
+
+    fn set_servers(&mut self, servers: Vec<IceServer>) {
+        let before = self.offered();
+        self.servers = servers;
+        if self.offered() != before {
+            self.has_gathered = (false, false);
         }
     }
 
@@ -122,7 +134,7 @@ impl OpenPool {
     }
 
     pub(super) fn set_ice_servers(&mut self, servers: Vec<IceServer>) {
-        self.relay_policy.servers = servers;
+        self.relay_policy.set_servers(servers);
         self.work.push_back(Work::IceServers(self.relay_policy.usable_servers()));
     }
 
@@ -225,6 +237,13 @@ mod tests {
             assert_eq!(policy.release(connection).is_empty(), is_allowed);
             assert!(policy.hold(opened(), |_| true).is_some());
         }
+    }
+
+    #[test]
+    fn relay_that_the_cluster_has_withdrawn_is_forgotten() {
+        let mut used = RelayPolicy { has_gathered: (true, true), ..policy(true, &["turn:a"]) };
+        used.set_servers(policy(true, &["stun:a"]).servers);
+        assert_eq!(used.obstacle(), Obstacle::NoRelay);
     }
 
     #[test]

@@ -309,7 +309,7 @@ fn describe_failure(code: Option<u16>) -> String {
         None => "no answer".into(),
         Some(UNAUTHENTICATED) => "it refuses the credential".into(),
         Some(FORBIDDEN) => "it does not relay for this device".into(),
-        Some(QUOTA_REACHED) => "this device has used up its quota there".into(),
+        Some(QUOTA_REACHED) => "the quota of connections there is used up".into(),
         Some(INSUFFICIENT_CAPACITY) => "it is full".into(),
         Some(code) => format!("it answers with TURN error {code}"),
     }

@@ -121,7 +121,7 @@ impl Logins {
     pub(super) async fn log_in_by_link(&self, node: &DataSources, from: IpAddr, code: &str) -> Result<String, Status> {
         if !node.hosting.console_codes.redeem(code) {
             return Err(Status::unauthenticated(
-                "this link is used or has expired; `rockpool-node console` prints a new one",
+                "this link is no longer valid; `rockpool-node console` prints a new one",
             ));
         }
         let state = current_role_state(node, roles::ROOT, AccessKind::Read).await?;

@@ -29,9 +29,13 @@ pub async fn check_ice_servers(config: &NodeConfig, running: Option<&OverviewRep
     if running.map_or(config.access.relay, |overview| overview.relays) {
         findings.extend(running.map(judge_own_relay));
     } else if !urls.iter().any(|url| is_relay(url)) {
-        let advice =
-            "Devices behind strict NATs can't reach each other. Run `rockpool-node setup`, or set `relay` to on";
-        findings.push(Finding::new("turn", Level::Warning, "no TURN server is configured".to_owned(), advice));
+        let advice = "Its devices can't link across strict NATs. On every node, run `rockpool-node setup --relay on`";
+        findings.push(Finding::new(
+            "turn",
+            Level::Warning,
+            "this node has neither its relay on nor a TURN server".to_owned(),
+            advice,
+        ));
     }
     findings
 }

@@ -12,7 +12,7 @@ use rockpool_cluster::identity::Fingerprint;
 use rockpool_proto::operations::v1::OverviewReply;
 
 pub(super) const CONSOLE_CODE_LIFETIME: Duration = Duration::from_secs(15 * 60);
-const CONSOLE_CODES_MAX: usize = 16;
+const CONSOLE_CODES_MAX: usize = 1_000;
 /// The light modules around a QR code, which scanners need.
 const QUIET_ZONE: i32 = 4;
 
