@@ -66,10 +66,12 @@ async fn read_member(context: &NodeContext, node: NodeId) {
 
 async fn judge_forever(context: &NodeContext) -> Infallible {
     let (mut doubt, mut saved) = (None, None::<Instant>);
+    let mut is_unsaved = context.clock.is_unsaved.subscribe();
     loop {
         check(context).await;
+        let is_awaited = *is_unsaved.borrow();
         let verdict = context.clock.verdict();
-        if verdict.doubt != doubt || saved.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
+        if is_awaited || verdict.doubt != doubt || saved.is_none_or(|at| at.elapsed() >= SAVE_INTERVAL) {
             match verdict.warning() {
                 Some(warning) => tracing::warn!("{warning}; see `rockpool-node doctor`"),
                 None if doubt.is_some() => tracing::info!("the node trusts its clock again"),
@@ -78,7 +80,10 @@ async fn judge_forever(context: &NodeContext) -> Infallible {
             save_record(context).await;
             (doubt, saved) = (verdict.doubt, Some(Instant::now()));
         }
-        sleep(CHECK_INTERVAL).await;
+        if is_awaited {
+            context.clock.is_unsaved.send_replace(false);
+        }
+        let _ = timeout(CHECK_INTERVAL, is_unsaved.wait_for(|it| *it)).await;
     }
 }
 

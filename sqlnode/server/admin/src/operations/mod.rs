@@ -8,7 +8,7 @@ use rockpool_backup::backup::run_marker_step;
 use rockpool_cluster::cluster::{AuditedCall, LocalNode, MemberTable, read_ca_state, require_member, require_node};
 use rockpool_cluster::identity::RootPassword;
 use rockpool_database::audit::AuditLog;
-use rockpool_database::clock::{ClockJudge, Doubt, NodeClock};
+use rockpool_database::clock::{Doubt, NodeClock};
 use rockpool_database::database::{Database, DbError, read_timeline};
 use rockpool_pgwire::pg::PgServer;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
@@ -55,7 +55,7 @@ impl Operations for OperationsService {
 
     async fn confirm_clock(&self, request: Request<Empty>) -> Reply<ClockReply> {
         let call = self.begin_call(&request, "clock.confirm", &self.node.identity().node_id.to_string())?;
-        self.clock.with_judge(ClockJudge::confirm);
+        self.clock.confirm().await;
         let refusal = self.clock.verdict().warning().map(|why| format!("{why}. Correct the clock that is wrong"));
         call.finish(refusal.map_or(Ok(()), |text| Err(Status::failed_precondition(text)))).await?;
         self.clock(request).await

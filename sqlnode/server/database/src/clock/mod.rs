@@ -26,19 +26,30 @@ pub use recorder::{Recorder, Sample};
 pub use timeline::Timeline;
 
 /// A running node's clock. Every reading is judged, so a leap has no effect before the next check either.
-pub struct NodeClock(RwLock<ClockJudge>);
+pub struct NodeClock {
+    judge: RwLock<ClockJudge>,
+    /// Set by a confirmation, and cleared by the task that saves the judge's record.
+    pub is_unsaved: tokio::sync::watch::Sender<bool>,
+}
 
 impl NodeClock {
     pub fn new(record: Option<ClockRecord>) -> NodeClock {
-        NodeClock(RwLock::new(ClockJudge::new(read_clocks(), record)))
+        NodeClock { judge: RwLock::new(ClockJudge::new(read_clocks(), record)), is_unsaved: Default::default() }
+    }
+
+    /// Takes the operator's word for the clock, and waits for the record to be saved.
+    pub async fn confirm(&self) {
+        self.with_judge(ClockJudge::confirm);
+        self.is_unsaved.send_replace(true);
+        let _ = self.is_unsaved.subscribe().wait_for(|is_unsaved| !is_unsaved).await;
     }
 
     pub fn verdict(&self) -> Verdict {
-        self.0.read().verdict(read_clocks())
+        self.judge.read().verdict(read_clocks())
     }
 
     pub fn with_judge<T>(&self, step: impl FnOnce(&mut ClockJudge, Now) -> T) -> T {
-        step(&mut self.0.write(), read_clocks())
+        step(&mut self.judge.write(), read_clocks())
     }
 }
 

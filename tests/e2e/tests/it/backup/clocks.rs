@@ -207,6 +207,10 @@ fn an_operator_confirms_a_long_downtime() -> Result<()> {
     assert!(std::fs::read_to_string(&node.log)?.contains("deletes nothing by that clock"));
     expect(root, "confirm-clock --data node", 0, "trusts its clock")?;
     assert!(!run(root, "doctor --data node")?.1.contains("confirm-clock"));
+    node.kill9()?;
+    start_ahead(root, &mut node, 3)?;
+    node.wait_ready()?;
+    assert!(!run(root, "doctor --data node")?.1.contains("confirm-clock"));
     Ok(())
 }
 
