@@ -114,7 +114,9 @@ fn as_table(report: &StatusReport) -> String {
         match &node.report {
             Err(why) => text += &format!("{id} can't be reached: {why}\n"),
             Ok(own) if own.disk_full => {
-                text += &format!("{id} has a full disk, and accepts only writes that free space\n")
+                text += &format!(
+                    "{id} has a full disk, and accepts only the operator's commands and writes that free space\n"
+                )
             }
             Ok(_) => {}
         }

@@ -264,7 +264,13 @@ impl Service {
         };
         let log = log.unwrap_or_default();
         let message = log.rsplit_once("rockpool-node: ").map(|(_, message)| message.trim());
-        message.or(log.lines().last()).unwrap_or("it left no message").to_owned()
+        let message = message.or(log.lines().last()).unwrap_or("it left no message");
+        // The node names flags of `start`.
+        match message.rsplit_once("another address with --") {
+            Some((cause, "web")) => format!("{cause}another address with --listen"),
+            Some((cause, setting)) => format!("{cause}another address for `{setting}` in rockpool.toml"),
+            None => message.to_owned(),
+        }
     }
 
     /// Makes the node start at boot, if it is the service.

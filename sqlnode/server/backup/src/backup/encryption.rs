@@ -102,14 +102,14 @@ impl Recipients {
     }
 }
 
-/// The private keys that a command may decrypt with.
+/// The private keys that a command may decrypt with, each after its public key.
 #[derive(Default)]
-pub struct Identities(Vec<Box<dyn age::Identity>>);
+pub struct Identities(Vec<(String, Box<dyn age::Identity>)>);
 
 impl Identities {
     /// Reads files with one private key on each line, as `backup keygen` and `age-keygen` write them.
     pub fn read<'a>(paths: impl Iterator<Item = &'a PathBuf>) -> Result<Identities, StartError> {
-        let mut identities = Vec::<Box<dyn age::Identity>>::new();
+        let mut identities = Vec::<(String, Box<dyn age::Identity>)>::new();
         for path in paths {
             if has_prefix(&path.to_string_lossy(), PRIVATE_KEY_PREFIX) && !path.exists() {
                 return Err(usage_error(
@@ -123,8 +123,8 @@ impl Identities {
             for (number, line) in content_lines(&text).filter(|(_, line)| !has_prefix(line, PUBLIC_KEY_PREFIX)) {
                 let key = Zeroizing::new(line.to_ascii_uppercase());
                 identities.push(match (key.parse::<x25519::Identity>(), key.parse::<pq::Identity>()) {
-                    (Ok(key), _) => Box::new(key),
-                    (_, Ok(key)) => Box::new(key),
+                    (Ok(key), _) => (key.to_public().to_string(), Box::new(key)),
+                    (_, Ok(key)) => (key.to_public().to_string(), Box::new(key)),
                     _ => return Err(unreadable(format!("line {number} is not a whole key ({PRIVATE_KEY_PREFIX}…)"))),
                 });
             }
@@ -139,12 +139,17 @@ impl Identities {
         self.0.is_empty()
     }
 
+    #[doc(hidden)]
+    pub fn public_keys(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(public, _)| public.as_str())
+    }
+
     /// Decrypts the content of the file at `path`.
     pub(super) fn decrypt(&self, path: &Path, encrypted: &[u8]) -> Result<Vec<u8>, StartError> {
         if self.is_empty() {
             return Err(backup_error(path, "the file is encrypted; name the private key's file with --identity"));
         }
-        let identities = self.0.iter().map(AsRef::as_ref);
+        let identities = self.0.iter().map(|(_, private)| private.as_ref());
         let mut plaintext = Vec::new();
         match Decryptor::new_buffered(encrypted).and_then(|decryptor| decryptor.decrypt(identities)) {
             Ok(mut reader) => {

@@ -1,5 +1,6 @@
 use std::fs;
 use std::net::TcpListener;
+use std::process::Command;
 
 use anyhow::Result;
 use rockpool_e2e::node::{READY_DEADLINE, http_get};
@@ -70,6 +71,43 @@ fn setup_takes_over_a_node_and_a_failed_change_leaves_it_working() -> Result<()>
     assert!(!run(&node, &["setup"])?.contains("The CA is new"));
     assert_ne!(process_of(&node), process, "the node loads the earlier CA");
     ann.must(&["whoami"]).map(drop)
+}
+
+#[test]
+fn setup_respects_the_operators_own_schedule() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let node = start(&folder.path().join("node"), &["--stun", "off"])?;
+    let _stopper = Stopper(&node);
+    let [to, key] = ["far", "my.key"].map(|name| folder.path().join(name).display().to_string());
+    let first = [
+        "setup",
+        "--proxy",
+        "https://a.invalid",
+        "--listen",
+        &node.web,
+        "--skip-check",
+        "--relay",
+        "off",
+        "--backup-to",
+        &to,
+    ];
+    assert!(run(&node, &first)?.contains("their key, "));
+    let (program, data) = (rockpool_e2e::process::binary("rockpool-node")?, format!("--data={}", node.data.display()));
+    let backup = |words: &[&str]| assert!(Command::new(&program).arg("backup").args(words).status().unwrap().success());
+    backup(&["keygen", &key]);
+    let public = folder.path().join("node-backup.key.pub");
+    fs::copy(format!("{key}.pub"), &public)?;
+    backup(&["schedule", &data, "--to", &to, "--encrypt-to", &format!("{key}.pub")]);
+    assert!(run(&node, &["setup", "--skip-check"])?.contains("Their key is not in"));
+
+    backup(&["schedule", &data, "--off"]);
+    let moved = run(&node, &["setup", "--proxy", "https://b.invalid", "--listen", &node.web, "--skip-check"])?;
+    assert!(moved.contains("backups      off"), "{moved}");
+    assert!(run(&node, &["policy"])?.contains("b.invalid"));
+    assert_fails(run(&node, &["setup", "--skip-check", "--backup-to", &to]), "would delete");
+    fs::remove_file(&public)?;
+    assert!(run(&node, &["setup", "--skip-check", "--backup-to", &format!("{to}2")])?.contains("their key, "));
+    Ok(())
 }
 
 #[test]
