@@ -212,6 +212,7 @@ export type NoticeView = { id: string, at_ms: number, text: string | null, read:
 
 export type Obstacle =
   | "no_cluster"
+  | "not_admitted"
   | "no_answer"
   | "no_servers"
   | "no_relay"

@@ -9,6 +9,10 @@ export const ASK_FOR_RELAY = t("Ask the operator to turn the relay on with “{s
 
 const OBSTACLES: Record<Obstacle, [cause: string, remedy: string]> = {
   no_cluster: [t("The server can't be reached."), t("Try again when it is back.")],
+  not_admitted: [
+    t("The pool has not admitted one of the two devices."),
+    t("After a restore of the server, new devices wait until the pool resumes."),
+  ],
   no_answer: [t("Their device does not answer."), t("It may be asleep or offline. Ask them to open the pool again.")],
   no_servers: [t("No direct path works, and the server offers no STUN or relay."), ASK_FOR_RELAY],
   no_relay: [t("No direct path works, and the server offers no relay."), ASK_FOR_RELAY],

@@ -122,7 +122,9 @@ pub enum Refusal {
     )]
     NoLedger,
     /// This device has never received an encryption key for the pool.
-    #[error("this device has no key of the pool yet. It gets one as soon as the cluster is in reach")]
+    #[error(
+        "this device has no key of the pool yet. It gets one once the cluster is in reach, and any wait after a restore is over"
+    )]
     NoKey,
     /// The pool's ledger has forked: see [`Warning::LedgerForked`](crate::Warning::LedgerForked).
     #[error("nothing can be said in this pool: its cluster has told members different things about who belongs to it")]

@@ -82,7 +82,12 @@ impl Peer {
     /// Returns the devices to which no link could be made, each with the way that messages take instead.
     #[doc(hidden)]
     pub fn unreachable(&self) -> Vec<(DeviceId, Option<super::Detour>)> {
-        let with_detour = |device| (device, self.connections.detour_to(device));
+        let can_upload = || {
+            let ctx = self.membership.ledger_context(self.now.time, &self.local, &self.log);
+            self.membership.authority().require().is_ok_and(|state| state.has_safe_key(ctx))
+        };
+        let works = |detour: &super::Detour| *detour != super::Detour::Mailbox || can_upload();
+        let with_detour = |device| (device, self.connections.detour_to(device).filter(works));
         match self.connections.is_isolated(self.now.time, &self.links) {
             true => self.present().iter().copied().map(with_detour).collect(),
             false => self.connections.detours.unreachable(self.now.time).map(with_detour).collect(),

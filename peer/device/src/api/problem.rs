@@ -65,6 +65,8 @@ pub struct UnreachableDevice {
 #[serde(rename_all = "snake_case")]
 pub enum Obstacle {
     NoCluster,
+    /// The pool's ledger lacks one of the two devices.
+    NotAdmitted,
     /// The device has sent neither an offer nor an answer.
     NoAnswer,
     /// There is neither a STUN server nor a relay.
@@ -82,6 +84,10 @@ impl Obstacle {
         let ask_operator = "Ask the operator to run rockpool-node setup, or to start the node with --relay on";
         match self {
             Obstacle::NoCluster => ("the cluster, which sets links up, is unreachable", "Wait until it is back"),
+            Obstacle::NotAdmitted => (
+                "the pool has not admitted one of the two devices",
+                "After a restore of the server, new devices wait until the pool resumes",
+            ),
             Obstacle::NoAnswer => {
                 ("it does not answer", "It may be asleep or have lost its network: ask them to open the pool again")
             }

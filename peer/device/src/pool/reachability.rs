@@ -59,6 +59,8 @@ impl OpenPool {
         let peer = self.peer();
         let obstacle = if !peer.is_attached() {
             Obstacle::NoCluster
+        } else if peer.ledger().is_some_and(|ledger| !ledger.admits(device) || !ledger.admits(peer.device_id())) {
+            Obstacle::NotAdmitted
         } else if peer.connecting().any(|it| it == device) && !self.reachability.answered.contains(&device) {
             Obstacle::NoAnswer
         } else {
@@ -69,7 +71,7 @@ impl OpenPool {
             device: device_view(peer, device),
             obstacle,
             through,
-            by_mailbox: detour == Some(Detour::Mailbox),
+            by_mailbox: detour == Some(Detour::Mailbox) && obstacle != Obstacle::NotAdmitted,
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 
-use super::scene::{DEADLINE, Scene, invite, join, members, must_fail, pools, wait_problem, wait_recovered};
+use super::scene::{DEADLINE, PASSWORD, Scene, invite, join, members, must_fail, pools, wait_problem, wait_recovered};
 
 #[test]
 fn unused_invite_after_the_backup_does_not_end_the_pool() -> Result<()> {
@@ -170,4 +170,25 @@ fn mailbox_of_the_backup_is_delivered_after_a_restore() -> Result<()> {
     scene.back_up()?;
     scene.restore()?;
     bob.open("reef")?.wait_message("in the backup").map(drop)
+}
+
+#[test]
+fn device_that_is_new_during_the_wait_is_told_why_it_has_no_link() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let [ann, bob, _absent] = scene.pool_of(["ann", "bob", "cid"])?;
+    ann.must(&["pool", "settings", "reef", "--mailbox", "on"])?;
+    let key = bob.must_with(&["account", "recovery-key"], PASSWORD)?;
+    let _at_ann = ann.open("reef")?;
+    ann.must(&["say", "before"])?;
+    scene.back_up()?;
+    scene.restore()?;
+
+    let new = scene.device("new")?;
+    new.must_with(&["recover"], &format!("{}\n{PASSWORD}\n", key["recovery_key"].as_str().unwrap()))?;
+    let _at_new = new.open("reef")?;
+    let told = rockpool_e2e::wait_until("a cause", DEADLINE, || {
+        new.must(&["status"]).ok()?["problem"]["unreachable"].get(0).cloned()
+    })?;
+    assert!(told["obstacle"] == "not_admitted" && told["by_mailbox"] == false, "{told}");
+    Ok(())
 }
