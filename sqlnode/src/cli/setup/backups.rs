@@ -80,9 +80,9 @@ pub(super) async fn schedule(
         (None, Some(_)) => return output_of(base_command(service)?.arg("--off")).map(|_| "off".to_owned()),
         (_, None) if plan.backup_to.is_none() && nodes.members().len() > 1 => return Ok(format!("NONE: {shared}")),
         (None, None) => return Ok("off; `backup schedule` starts them".to_owned()),
-        (Some(to), None) if may_hold_backups(&to, service)? => {
+        (Some(to), _) if (existing.is_none() || to.starts_with('/')) && may_hold_backups(&to, service)? => {
             return Err(StartError::Unfinished(format!(
-                "the node works, but backups stay off: a default schedule would delete any older than seven days at {to}. \
+                "the node works, but its schedule is unchanged: a shorter one would delete earlier backups at {to}. \
                  Choose an empty folder, or run `backup schedule` with your --keep"
             )));
         }
@@ -103,7 +103,10 @@ fn key_advice(recipients: &[String], key: &Path) -> String {
     match Identities::read([key.to_owned()].iter()) {
         _ if recipients.is_empty() => "They are not encrypted. Keep a copy on another machine.".to_owned(),
         Ok(keys) if keys.public_keys().any(is_recipient) => {
-            format!("Keep a copy of these and of their key, {}, on another machine.", key.display())
+            format!(
+                "Keep a copy of new backups and of their key, {}, on another machine. Keep earlier keys too.",
+                key.display()
+            )
         }
         Ok(_) => format!(
             "Their key is not in {}. Test yours with `backup verify`, and keep copies on another machine.",

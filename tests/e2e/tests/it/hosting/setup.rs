@@ -107,6 +107,7 @@ fn setup_respects_the_operators_own_schedule() -> Result<()> {
     assert_fails(run(&node, &["setup", "--skip-check", "--backup-to", &to]), "would delete");
     fs::remove_file(&public)?;
     assert!(run(&node, &["setup", "--skip-check", "--backup-to", &format!("{to}2")])?.contains("their key, "));
+    assert_fails(run(&node, &["setup", "--skip-check", "--backup-to", &to]), "would delete");
     Ok(())
 }
 
