@@ -33,7 +33,7 @@ pub async fn check_ice_servers(config: &NodeConfig, running: Option<&OverviewRep
         findings.push(Finding::new(
             "turn",
             Level::Warning,
-            "this node has neither its relay on nor a TURN server".to_owned(),
+            "no TURN server is configured here, and the relay is off".to_owned(),
             advice,
         ));
     }
