@@ -164,7 +164,7 @@ test("a one-time link opens the first page, where the operator sets the policy a
     await expect(page.getByText(text)).toBeVisible();
   await expect(page.getByRole("group", { name: "Command to change the backup" })).toContainText(world.node().data);
   expect(page.url()).not.toContain("login");
-  await expect((await world.visit(link)).getByRole("alert")).toContainText("This link is used");
+  await expect((await world.visit(link)).getByRole("alert")).toContainText("This link is no longer valid");
   await Promise.all([page.waitForResponse("**/api/login"), page.goto(link)]);
 
   await press(page, "invited");
