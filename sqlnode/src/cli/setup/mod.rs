@@ -131,7 +131,7 @@ async fn apply(
         hosting::change_policy(&nodes, &[("push_contact", email)]).await?;
     } else if let Some(contact) = plan.push_contact() {
         set_policy(&nodes, ("push_contact", &contact), "").await?;
-        // An earlier run made the earlier address the contact.
+        // A contact that is the site's address follows that address.
         if let Some(earlier) = Site::of(current).map(|site| site.url.to_string()).filter(|it| *it != contact)
             && hosting::change_policy(&nodes, &[])
                 .await?
