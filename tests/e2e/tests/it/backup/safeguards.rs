@@ -88,6 +88,16 @@ fn a_destination_that_has_lost_all_backups_is_reported_until_it_is_set_again() -
     wait_for_metric(&node, "backup_schedule_failing", |failing| failing == 0.0)
 }
 
+/// An increment that is being written while the disk is unmounted leaves such a folder.
+#[test]
+fn a_destination_with_increments_alone_is_reported_and_gets_a_full_backup() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (root, (node, cluster)) = (folder.path(), start_scheduled(folder.path(), "--full-every 1h")?);
+    fs::rename(&full_backups(&cluster)?[0], root.join("unmounted"))?;
+    wait_for_status(&node, "the cause", |it| it["errors"].to_string().contains("without the earlier backups"))?;
+    wait_until("a new full backup", DEADLINE, || full_backups(&cluster).ok()?.pop()).map(drop)
+}
+
 #[test]
 fn a_folder_that_the_nodes_do_not_share_is_refused_or_reported() -> Result<()> {
     let folder = tempfile::tempdir()?;

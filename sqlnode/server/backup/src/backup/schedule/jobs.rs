@@ -151,7 +151,7 @@ impl Jobs {
         let all = Inventory::read(&storage).await?;
         let highest_round = all.highest_round();
         let status = self.update_status(|status| {
-            if highest_round == 0 && status.restorable_until > 0 {
+            if all.fulls.is_empty() && status.restorable_until > 0 {
                 status.errors.insert("destination".to_owned(), EMPTIED_DESTINATION.to_owned());
             }
             if highest_round > status.round {
@@ -297,7 +297,9 @@ impl Jobs {
         // From here on, the schedule's status holds the safe point, and only for a limited time.
         let _full_hold = self.full_hold.lock().take_if(|(timestamp, ..)| *timestamp <= after);
         let (storage, recipients) = self.open_destination()?;
-        if self.is_to_folder() && !block_in_place(|| storage.path().is_dir()) {
+        // The folder alone proves nothing: a write that overlaps with an unmount creates it again.
+        let is_full = |name: &String| FullBackup::parse_folder_name(name).is_some();
+        if self.is_to_folder() && !storage.list().await?.folders.iter().any(is_full) {
             return Err(StartError::Unfinished(format!("{} is gone. Is its disk mounted?", storage.path().display())));
         }
         if !is_last && self.is_up_to_date(after).await? {
