@@ -390,3 +390,15 @@ fn withdrawn_offer_finishes_from_another_seeder_despite_link_failure() {
     let late = world.submit_command(2, Command::Get { offer, journal: None });
     assert_eq!(world.nodes[2].replies[&late], Err(Refusal::Withdrawn));
 }
+
+#[test]
+fn download_of_an_offer_that_has_just_ended_uses_an_open_one_of_the_same_content() {
+    let mut world = linked_world(3, &[1, 2]);
+    let source = Source::new(&[("form", content(100, 1))]);
+    let [_, second] = [0, 0].map(|node| world.offer_files(node, source.clone()));
+    world.submit_command(0, Command::Withdraw(second));
+    world.run_for(5_000_000);
+    let download = world.start_download(1, second);
+    world.run_until(10_000_000, |world| world.is_download_complete(1, download));
+    assert_download_matches(&world, 1, download, &source);
+}

@@ -36,6 +36,15 @@ impl<'a> TransferContext<'a> {
         self.log.is_withdrawn(self.directory, offer)
     }
 
+    /// Returns `offer`, or if it has ended, an open one that gives the whole pool the same content.
+    pub(super) fn open_equivalent(&self, offer: EntryId) -> EntryId {
+        let Some(ended) = self.log.offer(offer).filter(|_| self.is_public(offer) && self.is_withdrawn(offer)) else {
+            return offer;
+        };
+        let mut open = self.open_offers().into_iter();
+        open.rfind(|(id, it)| it.manifest_root == ended.manifest_root && self.is_public(*id)).map_or(offer, |it| it.0)
+    }
+
     /// Sends a frame that needs [`Features::FILE_DETAILS`], if the device has that feature.
     pub(super) fn send_detail(&mut self, device: DeviceId, frame: Frame) {
         let links = &self.sender.links;

@@ -226,7 +226,7 @@ impl Downloads {
     pub(crate) fn refresh_seeders(&mut self, ctx: &TransferContext<'_>) {
         let links = &*ctx.sender.links;
         for (offer, download) in self.running.values_mut() {
-            *offer = ctx.log.current_offer_id(*offer, download.root()).unwrap_or(*offer);
+            *offer = ctx.log.current_offer_id(*offer, download.root()).map_or(*offer, |id| ctx.open_equivalent(id));
             let (root, is_open) = (download.root(), !ctx.is_withdrawn(*offer));
             // Ask only the author for whispered files, since a request would reveal them to other devices.
             let is_whispered = ctx.log.kind(*offer) == Some(Kind::Whisper);

@@ -303,6 +303,7 @@ impl Transfers {
         offer: EntryId,
         journal: Option<DownloadJournal>,
     ) -> Result<DownloadId, Refusal> {
+        let offer = ctx.open_equivalent(offer);
         let file_offer = find_offer(ctx, offer)?;
         let root = file_offer.manifest_root;
         self.downloads.start(
