@@ -121,3 +121,24 @@ async fn sweep_deletes_expired_sessions_tokens_and_presence_intervals() {
         assert_eq!([0, 1, 2].map(|at| row.int(at).unwrap()), expected);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_devices_key_renews_its_login_after_years_unless_somebody_has_ended_it() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob, cy) = (node.sign_up("ann").await, node.sign_up("bob").await, node.sign_up("cy").await);
+    let refresh = |tokens: &wire::SessionTokens| wire::RefreshRequest { refresh_token: tokens.refresh_token.clone() };
+    // Bob never gets this reply.
+    node.auth().refresh(refresh(&bob.tokens)).await.unwrap();
+    node.auth().logout(cy.authorized(wire::LogoutRequest {})).await.unwrap();
+    cluster.clock.shift_by_us(900 * 86_400_000_000);
+    sweep(&node.database).await.unwrap();
+    for (key, login, is_renewed) in [(&bob, &ann, false), (&ann, &ann, true), (&bob, &bob, true), (&cy, &cy, false)] {
+        assert!(node.auth().refresh(refresh(&login.tokens)).await.is_err());
+        let (device, refresh_token) = (Some(key.keys.signed_claim(&node).await), login.tokens.refresh_token.clone());
+        node.resync()
+            .resume_session(wire::ResumeSessionRequest { device, refresh_token, ..Default::default() })
+            .await
+            .unwrap();
+        assert_eq!(node.auth().refresh(refresh(&login.tokens)).await.is_ok(), is_renewed);
+    }
+}

@@ -247,6 +247,10 @@ impl Node {
         }
     }
 
+    pub(super) fn resync(&self) -> wire::resync_client::ResyncClient<Channel> {
+        wire::resync_client::ResyncClient::new(self.channel.clone())
+    }
+
     pub(super) fn auth(&self) -> AuthClient<Channel> {
         AuthClient::new(self.channel.clone())
     }

@@ -5,7 +5,7 @@ use rockpool_proto::cluster::v1::{self as wire, subject_change_request::Change};
 use rockpool_types::Value;
 
 use super::common::{self, Listing};
-use crate::database::{Backend, DbError, Row, Tx, time, uuid};
+use crate::database::{Backend, DbError, Row, Tx, uuid};
 use crate::meta::model::AccountKind;
 use crate::meta::restrictions::{self, Quota, Subject};
 use crate::meta::{accounts, convert, membership, presence, reports, sessions, stored_messages, validate};
@@ -144,9 +144,8 @@ fn details(tx: &mut Tx<'_>, id: AccountId) -> Result<wire::AccountDetails, DbErr
     let (account, subject) = (summary(tx, id)?, Subject::Account(id));
     let mut devices = Vec::new();
     for device in accounts::devices(tx, id)? {
-        let sql =
-            "SELECT count(*) FROM meta.sessions WHERE device_id = $1 AND ended_at IS NULL AND refresh_expires_at > $2";
-        let sessions = tx.query_one(sql, &[uuid(&device.id.0), time(tx.now_us())])?.count(0)?;
+        let sql = "SELECT count(*) FROM meta.sessions WHERE device_id = $1 AND ended_at IS NULL";
+        let sessions = tx.query_one(sql, &[uuid(&device.id.0)])?.count(0)?;
         devices.push(wire::AccountDevice {
             device_id: convert::id(&device.id.0),
             name: device.name,

@@ -99,14 +99,14 @@ fn absent_spare_devices(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Resul
     Ok(names)
 }
 
-/// Returns a device's name, unless it cannot be expected back: it is revoked, logged out or no active member's.
+/// Returns a device's name, unless it cannot be expected back: it is revoked, logged out, long absent or no active member's.
 fn name_if_awaited(tx: &mut Tx<'_>, pool: PoolId, id: DeviceId) -> Result<Option<String>, DbError> {
     let Some(device) = accounts::device(tx, id)?.filter(|device| device.revoked_at_us.is_none()) else {
         return Ok(None);
     };
-    let sql = "SELECT session_id FROM meta.sessions WHERE device_id = $1 AND ended_at IS NULL LIMIT 1";
+    let sql = "SELECT session_id FROM meta.sessions WHERE device_id = $1 AND ended_at IS NULL AND refresh_expires_at > $2 LIMIT 1";
     let is_placeholder = device.last_seen_us.is_none();
-    let is_logged_in = is_placeholder || tx.query_opt(sql, &[uuid(&id.0)])?.is_some();
+    let is_logged_in = is_placeholder || tx.query_opt(sql, &[uuid(&id.0), time(tx.expiry_us())])?.is_some();
     if !is_logged_in || !accounts::is_active(tx, device.account)? || pools::role_of(tx, pool, device.account)?.is_none()
     {
         return Ok(None);

@@ -1,7 +1,8 @@
-//! Resumes a login session that a restore has lost, for a device that has proved possession of its key.
+//! Resumes a login session that has lapsed or that a restore has lost, for a device that has proved possession of its key.
 //!
 //! The key alone is not enough. One of these must show that the device was logged in:
 //!
+//! * the last refresh token, however old, of a session that nobody has ended;
 //! * the backup has a live session of the device, which nobody has used since the restore;
 //! * the device's ticket, if its session is later than every ended one;
 //! * for a device that the backup lacks, a ledger commit that it wrote.
@@ -44,17 +45,21 @@ struct Login {
     at_us: i64,
 }
 
-/// Returns the outcome for a refresh token that the cluster knows, or `None` if it does not.
-pub(crate) fn outcome_of_known_token(tx: &mut Tx<'_>, request: &Resumption<'_>) -> Result<Option<Outcome>, DbError> {
-    if sessions::of_refresh_token(tx, &request.refresh_token)?.is_none() {
-        return Ok(None);
-    }
-    // A live token means that the reply to an earlier attempt was lost.
-    let sql =
-        "SELECT device_id FROM meta.sessions WHERE refresh_hash = $1 AND ended_at IS NULL AND refresh_expires_at > $2";
-    let live = tx.query_opt(sql, &[Value::bytes(token_hash(&request.refresh_token)), time(tx.now_us())])?;
-    let is_own = live.map(|row| row.uuid(0)).transpose()? == Some(request.proof.id.0);
-    Ok(Some(if is_own { Outcome::Resumed } else { Outcome::Ended }))
+/// Renews the device's session if the refresh token is its last. Returns `None` if the cluster does not know the token.
+pub(crate) fn renew_known_token(tx: &mut Tx<'_>, request: &Resumption<'_>) -> Result<Option<Outcome>, DbError> {
+    let presented = Value::bytes(token_hash(&request.refresh_token));
+    // The reply to the device's last refresh may have been lost.
+    let sql = "SELECT session_id FROM meta.sessions \
+               WHERE device_id = $1 AND ended_at IS NULL AND (refresh_hash = $2 OR unconfirmed_hash = $2)";
+    let Some(live) = tx.query_opt(sql, &[uuid(&request.proof.id.0), presented.clone()])? else {
+        return Ok(sessions::of_refresh_token(tx, &request.refresh_token)?.map(|_| Outcome::Ended));
+    };
+    tx.execute("DELETE FROM meta.spent_refresh_tokens WHERE refresh_hash = $1", std::slice::from_ref(&presented))?;
+    tx.execute(
+        "UPDATE meta.sessions SET refresh_hash = $2, refresh_expires_at = $3, unconfirmed_hash = NULL WHERE session_id = $1",
+        &[uuid(&live.uuid(0)?), presented, time(tx.now_us().saturating_add(REFRESH_TOKEN_TTL_US))],
+    )?;
+    Ok(Some(Outcome::Resumed))
 }
 
 /// Makes the request's refresh token valid, if the device was logged in. The caller must commit whatever the outcome.

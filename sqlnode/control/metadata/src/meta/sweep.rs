@@ -47,7 +47,9 @@ const EXPIRY_RULES: [ExpiryRule; 10] = [
     },
     ExpiryRule {
         age_us: DAY_US,
-        find: "SELECT session_id FROM meta.sessions WHERE refresh_expires_at < $1 LIMIT 100",
+        // A session that nobody has ended stays, for its device's key to renew. Tickets must name an ended one for a while.
+        find: "SELECT session_id FROM meta.sessions WHERE refresh_expires_at < $1 \
+               AND ended_at + interval '30 days' < $1 LIMIT 100",
         key_columns: 1,
         remove: "DELETE FROM meta.sessions WHERE session_id = $1",
     },

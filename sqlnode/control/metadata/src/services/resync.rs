@@ -78,7 +78,7 @@ impl Resync for Services {
             self.charge_rate_limit(CallKind::LogIn, known.account, known.id)?;
         }
         let resumed = self.transaction_with_effects(|tx, effects| {
-            let outcome = match (resumed_sessions::outcome_of_known_token(tx, &resumption)?, restore::latest(tx)?) {
+            let outcome = match (resumed_sessions::renew_known_token(tx, &resumption)?, restore::latest(tx)?) {
                 (Some(outcome), restore) => {
                     // A device that was logged out since the restore may be the only one that knows of a revocation.
                     if let Some((ticket, restore)) = ticket.as_ref().zip(restore)
