@@ -202,7 +202,8 @@ for (const inTab of [false, true]) {
     const project = writeFolder(join(world.folder, "project"), {
       ...Object.fromEntries(paths.map((path) => [path, path])),
       ".rockpoolignore": Buffer.from(ignore, "utf16le"),
-      ".gitignore": "build/\n*.tmp\n",
+      ".gitignore": "build/\n*.tmp\nB\u00fcro/\n",
+      "Bu\u0308ro/private": "private",
       "src/.gitignore": "!a.log\n",
     });
     utimesSync(join(project, "a.txt"), 1_500_000_000, 1_500_000_000);

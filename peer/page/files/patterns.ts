@@ -47,7 +47,7 @@ function takeClass(rest: string[], pattern: string): Step<string> {
 
 function parseName(name: string, pattern: string): Step<string> {
   if (name === "**") return "any";
-  const rest = Array.from(name);
+  const rest = Array.from(name.normalize());
   const steps: Step<string>[] = [];
   for (let next; (next = rest.shift());) {
     const literal = next === "\\" ? (rest.shift() ?? next) : next;
@@ -56,7 +56,7 @@ function parseName(name: string, pattern: string): Step<string> {
     else if (next === "[") steps.push(takeClass(rest, pattern));
     else steps.push((found) => found === literal);
   }
-  return (found) => matchesSequence(steps, Array.from(found));
+  return (found) => matchesSequence(steps, Array.from(found.normalize()));
 }
 
 /** Returns nothing for an empty pattern, and throws an `ApiError` for a bad one. */

@@ -3,6 +3,9 @@
 //! `*`, `?` and `[a-z]` match within a name, and `**` matches any number of folders. A pattern with a slash before its
 //! end is anchored; any other matches at every depth. A trailing slash matches only folders, a leading `!` negates, and
 //! the last pattern that matches decides. Matching takes at most the product of the two lengths, whatever the pattern.
+//! Both sides are compared in NFC, since keyboards compose accents and some file systems do not.
+
+use unicode_normalization::UnicodeNormalization as _;
 
 use super::names::FileName;
 
@@ -54,7 +57,7 @@ pub struct MatchPath(Vec<Vec<char>>);
 impl MatchPath {
     /// Converts a path. Bytes that are not UTF-8 are matched only by wildcards.
     pub fn new(path: &[FileName]) -> MatchPath {
-        MatchPath(path.iter().map(|name| String::from_utf8_lossy(name.as_bytes()).chars().collect()).collect())
+        MatchPath(path.iter().map(|name| String::from_utf8_lossy(name.as_bytes()).nfc().collect()).collect())
     }
 }
 
@@ -135,7 +138,7 @@ impl Token {
 
 /// Returns `None` if a character class is not closed.
 fn parse_name(name: &str) -> Option<Vec<Token>> {
-    let (mut chars, mut tokens) = (name.chars().peekable(), Vec::new());
+    let (mut chars, mut tokens) = (name.nfc().peekable(), Vec::new());
     while let Some(next) = chars.next() {
         tokens.push(match next {
             '*' => Token::AnyRun,
@@ -209,6 +212,9 @@ mod tests {
             ("[]-]", "-", true),
             ("\\[1]\\*", "[1]*", true),
             ("\\!a", "!a", true),
+            ("B\u{fc}ro", "Bu\u{308}ro", true),
+            ("B[u\u{308}]ro", "B\u{fc}ro", true),
+            ("B?ro", "Bu\u{308}ro", true),
         ];
         for (pattern, text, expected) in cases {
             let found = Pattern::parse(pattern).unwrap().matches_below(0, &path(text), false);

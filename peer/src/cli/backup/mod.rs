@@ -88,7 +88,7 @@ fn write_backup(
     passphrase: &str,
 ) -> Result<u64, ApiError> {
     let failed = |error: io::Error| disk_error("write", path, &error);
-    let mut archive = ArchiveWriter::new(file, passphrase).map_err(failed)?;
+    let mut archive = ArchiveWriter::new(file, &passphrase::with_plain_spaces(passphrase)).map_err(failed)?;
     for name in names {
         let source = home.root().join(name);
         match private_file::read(&source) {
@@ -137,7 +137,14 @@ pub(super) fn restore(context: &Context, args: &RestoreArgs) -> Result<(), ApiEr
     check_is_empty(home)?;
     let file = File::open(&args.file).map_err(|error| read_error(&args.file, ReadError::Io(error)))?;
     let passphrase = passphrase::read(args.passphrase_file.as_deref(), false)?;
-    let archive = ArchiveReader::new(file, &passphrase).map_err(|error| read_error(&args.file, error))?;
+    // Earlier releases kept no-break spaces.
+    let archive = match (ArchiveReader::new(file, &passphrase), passphrase::with_plain_spaces(&passphrase)) {
+        (Err(ReadError::WrongPassphrase), plain) if plain != passphrase && args.file.is_file() => {
+            File::open(&args.file).map_err(ReadError::Io).and_then(|file| ArchiveReader::new(file, &plain))
+        }
+        (opened, _) => opened,
+    };
+    let archive = archive.map_err(|error| read_error(&args.file, error))?;
 
     let _lock = home.lock_daemon()?;
     let staging = home.root().join(STAGING_FOLDER);

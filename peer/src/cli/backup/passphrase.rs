@@ -22,6 +22,13 @@ pub(super) fn read(file: Option<&Path>, confirm: bool) -> Result<Zeroizing<Strin
     Ok(passphrase)
 }
 
+/// Returns the passphrase as one would type it: pasting turns spaces into no-break ones.
+pub(super) fn with_plain_spaces(passphrase: &str) -> Zeroizing<String> {
+    let mut plain = Zeroizing::new(String::with_capacity(passphrase.len()));
+    plain.extend(passphrase.chars().map(|c| if c.is_whitespace() && !c.is_control() { ' ' } else { c }));
+    plain
+}
+
 fn read_unchecked(file: Option<&Path>, confirm: bool) -> Result<Zeroizing<String>, ApiError> {
     let invalid = |text| ApiError::new(ErrorCode::Invalid, text);
     let (name, from): (String, io::Result<Box<dyn Read>>) = match file.filter(|file| file.as_os_str() != "-") {

@@ -12,7 +12,7 @@ async fn device_restored_from_a_backup_of_an_open_pool_loses_no_message_and_keep
     let folder = ann.folder().to_owned();
     ann.log_in();
     ann.send_text("in the backup").await;
-    fs::write(folder.join("passphrase.txt"), "low tide at noon\n").unwrap();
+    fs::write(folder.join("passphrase.txt"), "low\u{a0}tide at noon\n").unwrap();
     ann.expect(&BACKUP, 0, &["1 pool"]).await;
     assert_eq!(mode(&folder.join("laptop.age")), 0o600);
     assert!(!fs::read(folder.join("laptop.age")).unwrap().windows(6).any(|bytes| bytes == b"backup"));
@@ -28,7 +28,7 @@ async fn device_restored_from_a_backup_of_an_open_pool_loses_no_message_and_keep
     bob.close().await;
 
     fs::remove_dir_all(ann.home.root()).unwrap();
-    fs::write(folder.join("passphrase.txt"), "\u{feff}low tide at noon \r\n").unwrap();
+    fs::write(folder.join("passphrase.txt"), "\u{feff}low tide\u{202f}at noon \r\n").unwrap();
     ann.expect(&RESTORE, 0, &["1 pool", "rockpool login ann"]).await;
     assert_eq!(mode(&ann.home.root().join("device.key")), 0o600);
     ann.reopen(&hub).await;
