@@ -22,6 +22,8 @@ export interface Pool {
   status: Accessor<StatusView>;
   /** As last heard from the cluster. */
   members: Accessor<MemberView[]>;
+  /** The members by the ids of their devices, revoked ones included. */
+  owners: Accessor<Map<string, MemberView>>;
   /** Asks for them now, after a change that no event tells of. */
   refreshMembers(): Promise<void>;
   /** Listens until the calling component goes. */

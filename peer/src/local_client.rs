@@ -1,5 +1,6 @@
 //! The client of the daemon's local socket API.
 
+use crate::api::queries::{Answer, Query};
 use crate::api::{
     ApiError, ControlLine, ErrorCode, Event, LINE_BYTES_MAX, Remedy, Reply, ReplyBody, ReplyLine, Request, RequestLine,
     StatusView,
@@ -23,6 +24,31 @@ pub(crate) enum StoreRequest {
     SnapshotStore { number: u32, pool: Option<[u8; 16]> },
     /// Deletes the rows of a pool that is not open.
     ErasePool { pool: [u8; 16] },
+}
+
+/// A request or a reply with its id.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Line<T> {
+    pub(crate) id: u64,
+    #[serde(flatten)]
+    pub(crate) content: T,
+}
+
+/// The reply to a query.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Outcome {
+    Ok(Answer),
+    Error(ApiError),
+}
+
+fn explain_earlier_version(error: ApiError) -> ApiError {
+    match error.remedy {
+        Some(Remedy::RestartDaemon) => {
+            ApiError::new(ErrorCode::Unavailable, "an earlier version has a pool open. Run: rockpool close")
+        }
+        _ => error,
+    }
 }
 
 /// A connection to the daemon, for sequential requests.
@@ -72,19 +98,17 @@ impl LocalClient {
     }
 
     pub(crate) async fn request_store(&mut self, request: StoreRequest) -> Result<(), ApiError> {
-        #[derive(Serialize)]
-        struct Line {
-            id: u64,
-            #[serde(flatten)]
-            request: StoreRequest,
+        self.requests.send_line(|id| Line { id, content: request }).await?;
+        self.wait_for_reply(drop).await.map(drop).map_err(explain_earlier_version)
+    }
+
+    pub(crate) async fn query(&mut self, query: &Query) -> Result<Answer, ApiError> {
+        self.requests.send_line(|id| Line { id, content: query }).await?;
+        let line = self.events.next_line().await?.ok_or_else(disconnected_error)?;
+        match serde_json::from_slice(&line).map_err(|error| unexpected_reply_error(&error.to_string()))? {
+            Line { content: Outcome::Ok(answer), .. } => Ok(answer),
+            Line { content: Outcome::Error(error), .. } => Err(explain_earlier_version(error)),
         }
-        self.requests.send_line(|id| Line { id, request }).await?;
-        self.wait_for_reply(drop).await.map(drop).map_err(|error| match error.remedy {
-            Some(Remedy::RestartDaemon) => {
-                ApiError::new(ErrorCode::Unavailable, "an earlier version has a pool open. Run: rockpool close")
-            }
-            _ => error,
-        })
     }
 
     async fn wait_for_reply(&mut self, mut on_event: impl FnMut(Event)) -> Result<Reply, ApiError> {
@@ -114,14 +138,18 @@ pub(crate) struct ReplyReader {
 impl ReplyReader {
     /// Returns the next reply line, or `None` once the daemon disconnects. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<ReplyLine>, ApiError> {
+        let line = self.next_line().await?;
+        line.map(|line| ReplyLine::parse(&line)).transpose().map_err(|error| unexpected_reply_error(&error.to_string()))
+    }
+
+    async fn next_line(&mut self) -> Result<Option<Vec<u8>>, ApiError> {
         let left = (LINE_BYTES_MAX + 1).saturating_sub(self.line.len());
         match (&mut self.reader).take(left as u64).read_until(b'\n', &mut self.line).await {
             Ok(_) if self.line.last() == Some(&b'\n') => {}
             Ok(_) if self.line.len() > LINE_BYTES_MAX => return Err(unexpected_reply_error("an overlong line")),
             Ok(_) | Err(_) => return Ok(None),
         }
-        let line = std::mem::take(&mut self.line);
-        ReplyLine::parse(&line).map(Some).map_err(|error| unexpected_reply_error(&error.to_string()))
+        Ok(Some(std::mem::take(&mut self.line)))
     }
 }
 

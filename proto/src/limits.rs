@@ -214,7 +214,7 @@ pub const CAPTION_CHARS_MAX: usize = 1_000;
 pub const THUMBNAILS_MAX: usize = 4;
 /// All thumbnails of one file offer with their names. With the longest caption and name, a whisper still pads to 32 KiB.
 pub const THUMBNAIL_BYTES_MAX: usize = 20_000;
-/// The maximum number of open file offers of one device in one pool.
+/// The number of a device's newest open offers that earlier releases show.
 pub const OFFERS_PER_DEVICE_MAX: usize = 256;
 /// The maximum number of a pool's devices that take part in a full mesh at once.
 pub const FULL_MESH_DEVICES_MAX: usize = 8;

@@ -23,7 +23,7 @@ export function Privacy(): JSX.Element {
   }
 
   return (
-    <Panel title={t("Privacy")} about={t("For this device, in every pool. Delivery is always confirmed.")}>
+    <Panel title={t("Privacy")} about={t("For your devices, in every pool. Delivery is always confirmed.")}>
       <Loaded from={settings} retry={refetch}>
         {(current) => (
           <For each={SWITCHES}>

@@ -9,7 +9,10 @@ type Fields<Union, Tag extends string, Name> = Union extends Record<Tag, Name> ?
 type Payload<Name extends VariantName<Rust.Reply>> = Extract<Rust.Reply, Record<Name, unknown>>[Name];
 type VariantName<Union> = Union extends object ? keyof Union : never;
 
-type Request = Rust.Request | Rust.AccountRequest | Rust.PoolsRequest | Rust.PeopleRequest | Rust.SecurityRequest;
+type Answer<Name extends VariantName<Rust.Answer>> = Extract<Rust.Answer, Record<Name, unknown>>[Name];
+
+type Request =
+  Rust.Request | Rust.Query | Rust.AccountRequest | Rust.PoolsRequest | Rust.PeopleRequest | Rust.SecurityRequest;
 
 /** The reply by kind of request. A kind that is missing here fails to compile in `Calls`. */
 interface Replies extends Record<WithoutResult, void> {
@@ -57,6 +60,10 @@ interface Replies extends Record<WithoutResult, void> {
   vote: Payload<"proposal">;
   proposals: Payload<"proposals">;
   people: Payload<"people">;
+
+  timeline: Answer<"timeline">;
+  read_position: Answer<"read_position">;
+  former_devices: Answer<"former_devices">;
 
   home: Rust.HomeView;
   /** A tab builds this part of the report from its `TabMeasurements`. */

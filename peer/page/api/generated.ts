@@ -31,6 +31,11 @@ export type AllowedRoles =
   | "admins"
   | "everybody";
 
+export type Answer =
+  | { "timeline": Array<TimelineItem> }
+  | { "read_position": ReadPosition | null }
+  | { "former_devices": { [key in string]: string } };
+
 export type ApiError = { code: ErrorCode, message: string, cause?: string | null, remedy?: Remedy | null };
 
 export type BoardRequest =
@@ -54,7 +59,7 @@ export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview
 
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
-export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
+export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView };
 
 export type ControlLine = { "kind": "abort", id: number };
 
@@ -219,7 +224,7 @@ export type Obstacle =
   | "relay_refused"
   | "no_path";
 
-export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
+export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 
@@ -310,9 +315,16 @@ export type ProgressView = { offer: string, done_bytes: number, total_bytes: num
 
 export type ProposalView = { number: number, by: string, motion: MotionText, words: string | null, outcome: "open" | "passed" | "rejected" | "expired", yes: number, no: number, majority: number, electorate: number, my_vote: boolean | null, closes_at_ms: number };
 
+export type Query =
+  | { "kind": "timeline", start: TimelineStart, limit: number, only_offers?: boolean }
+  | { "kind": "read_position", with?: string | null }
+  | { "kind": "former_devices" };
+
 export type QuotaView = { messages: number, messages_max: number, bytes: number, bytes_max: number };
 
 export type ReactionView = { sign: string, count: number, by: Array<string> };
+
+export type ReadPosition = { id: string, at_ms: number };
 
 export type ReceiptView = { device_id: string, device: string, author: string, state: DeliveryState };
 
@@ -496,7 +508,8 @@ export type ServerEvent =
 
 export type ServerReply =
   | "done"
-  | { "value": ServerValue };
+  | { "value": ServerValue }
+  | Answer;
 
 export type ServerReplyLine = { id: number } & ({ "event": ServerEvent } | { "ok": ServerReply } | { "error": ApiError });
 
@@ -561,6 +574,17 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 export type TabMeasurements = { has_pipes: boolean, servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
 export type Thumbnail = { name: string, jpeg: string };
+
+export type TimelineItem =
+  | PastOffer
+  | MessageView;
+
+export type TimelineStart =
+  | "newest"
+  | { "before": string }
+  | { "at": string }
+  | { "after": string }
+  | { "since_ms": number };
 
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, relays_files: boolean, accepted: Array<AcceptedDevice> };
 

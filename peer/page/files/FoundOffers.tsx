@@ -1,4 +1,4 @@
-// The offers, open or ended, whose names match a search.
+// The offers, open or ended, whose names or captions match a search.
 
 import { type JSX, For, createEffect, createSignal, onCleanup } from "solid-js";
 import type { PastOffer } from "../api";
@@ -7,17 +7,25 @@ import { OfferCard } from "./OfferCard";
 
 const RESULTS_MAX = 10;
 
-export function FoundOffers(props: { words: string[]; from?: string }): JSX.Element {
+export function FoundOffers(props: {
+  words: string[];
+  from?: string;
+  mentions: boolean;
+  onCount: (count: number) => void;
+}): JSX.Element {
   const { device, attempt } = useApp();
   const [found, setFound] = createSignal<PastOffer[]>([]);
+  createEffect(() => props.onCount(found().length));
+  onCleanup(() => props.onCount(0));
   createEffect(() => {
+    const needsMention = props.mentions;
     let isCurrent = true;
     onCleanup(() => (isCurrent = false));
     void attempt(device.ask("past_offers", { words: props.words, from: props.from })).then((offers = []) => {
       if (isCurrent)
         setFound(
           offers
-            .filter((it) => !it.replaced_by)
+            .filter((it) => !it.replaced_by && (!needsMention || it.offer.mentions_me))
             .slice(-RESULTS_MAX)
             .reverse(),
         );

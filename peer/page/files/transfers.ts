@@ -51,7 +51,8 @@ export function createTransfers() {
       for (let page; (page = await device.ask("downloads", { after: all.at(-1)?.offer })).length;) all.push(...page);
       setFetched(reconcile(Object.fromEntries(all.map((it) => [it.offer, it]))));
       await history.refresh();
-      const listed = [...history.openInTabs(), ...(await device.ask("offers", {}))];
+      const newest = await device.ask("offers", {});
+      const listed = [...history.unlisted(newest), ...newest];
       setOffers(reconcile(Object.fromEntries(listed.map((it) => [it.id, it]))));
       setLoaded(true);
       if (all.some(isUnderWay)) setPreferred(await device.ask("preferred", {}));
@@ -68,6 +69,7 @@ export function createTransfers() {
   for (const name of ["withdrawn", "retracted", "linked", "unlinked", "left", "skipped", "retention"] as const)
     pool.on(name, refresh);
   pool.on("reacted", ({ message }) => cards().some((it) => it.message === message.id) && refresh());
+  pool.on("edited", ({ id }) => cards().some((it) => it.message === id) && refresh());
   pool.on("progress", ({ offer, done_bytes, total_bytes, bytes_per_second, waiting }) => {
     if (fetched[offer]?.state !== "running" || waiting || done_bytes === total_bytes) refresh();
     else setFetched(offer, { done_bytes, bytes_per_second });
@@ -76,11 +78,7 @@ export function createTransfers() {
     if (newestFirst().some(isUnderWay) || (history.isStale() && !document.hidden)) refresh();
     if (Object.values(offers).some((offer) => offer.this_device)) refreshUploads();
   }, LOOK_EVERY_MS);
-  const canExpire = (it: OfferView) => it.caption || it.thumbnails || it.whispered_to;
-  const expiry = setInterval(
-    () => !document.hidden && Object.values(offers).some(canExpire) && refresh(),
-    EXPIRY_CHECK_MS,
-  );
+  const expiry = setInterval(() => !document.hidden && Object.keys(offers).length > 0 && refresh(), EXPIRY_CHECK_MS);
   onCleanup(() => ((open = false), clearInterval(timer), clearInterval(expiry)));
   refresh();
 
@@ -91,6 +89,8 @@ export function createTransfers() {
     offers: createMemo(() => Object.values(offers).sort((one, other) => other.at_ms - one.at_ms)),
     /** The offers in the conversation, where a card stays after its offer has ended. */
     cards,
+    /** Makes the cards go back as far as the messages that are shown. */
+    reachBack: (at_ms: number): void => void (history.reachBack(at_ms) && refresh()),
     offer: (id: string): OfferView | undefined => offers[id],
     /** What somebody has asked for. */
     downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),

@@ -108,7 +108,8 @@ export function createNotifier(pool: Accessor<Pool | undefined>, isTalking: Acce
       if (it.at_ms < openedAt || seenOffers.has(it.id)) return;
       if (seenOffers.size >= UNREAD_MAX) seenOffers.delete(seenOffers.values().next().value!);
       seenOffers.add(it.id);
-      add(it.id, it, it.whispered_to === null ? "file" : "whisper", it.name, true);
+      const kind = it.mentions_me ? "mention" : "file";
+      add(it.id, it, it.whispered_to === null ? kind : "whisper", it.caption || it.name, !it.caption);
     });
     open.on("edited", ({ id, text }) => {
       const known = unread.get(id);

@@ -28,7 +28,7 @@ export function IgnoredPeople(): JSX.Element {
   const people = () => [...new Set([...(moderation.view()?.blocked ?? []), ...(moderation.view()?.muted ?? [])])];
   return (
     <Show when={people().length}>
-      <Panel title={t("Blocked and muted")} about={t("On this device, in all your pools.")}>
+      <Panel title={t("Blocked and muted")} about={t("On your devices, in all your pools.")}>
         <ul class="ui-list">
           <For each={people()}>
             {(login) => (

@@ -32,7 +32,7 @@ export function createModeration(): Moderation {
     async toggleBlock(person) {
       const on = !isBlocked(person);
       const question = t(
-        "Block @{login}? This device hides their messages, whispers and files in all pools. They are not told, and still see what you write to a pool. Undo it under People.",
+        "Block @{login}? Your devices hide their messages, whispers and files in all pools. They are not told, and still see what you write to a pool. Undo it under People.",
         { login: person },
       );
       if (!on || (await confirm(question, t("Block")))) await change({ what: "block", person, on });

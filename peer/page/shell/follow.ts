@@ -1,6 +1,6 @@
 // The `Pool` context: one subscription, handed on to whoever listens, and status and members kept fresh by it.
 
-import { createSignal, onCleanup } from "solid-js";
+import { batch, createSignal, onCleanup } from "solid-js";
 import type { Event, Events, MemberView, StatusView } from "../api";
 import type { Pool } from "../context";
 import type { Device } from "../device";
@@ -29,13 +29,21 @@ export function follow(device: Device, opened: StatusView, signal: AbortSignal) 
   const id = opened.pool_id;
   const [status, setStatus] = createSignal(opened, unlessSame);
   const [members, setMembers] = createSignal<MemberView[]>([], unlessSame);
+  const [owners, setOwners] = createSignal(new Map<string, MemberView>(), {
+    equals: (old, now) => old.size === now.size && [...old].every(([device, owner]) => now.get(device) === owner),
+  });
   const listeners = new Set<(event: Event) => void>();
 
   const askStatus = async () => {
     const now = await device.ask("status", {}, { signal });
     if (now.pool_id === id) setStatus(now);
   };
-  const askMembers = async () => void setMembers(await device.ask("members", { pool: id }, { signal }));
+  const askMembers = async () => {
+    const all = await device.ask("members", { pool: id }, { signal });
+    // The daemon of an earlier release does not know this request.
+    const former = await device.ask("former_devices", {}, { signal }).catch(() => ({}));
+    batch(() => (setMembers(all), setOwners(byDevice(members(), former))));
+  };
   const statusIsStale = keepFresh(askStatus, STATUS_PAUSE_MS, STATUS_POLL_MS, signal);
   const membersAreStale = keepFresh(askMembers, MEMBERS_PAUSE_MS, MEMBERS_POLL_MS, signal);
   void membersAreStale();
@@ -44,6 +52,7 @@ export function follow(device: Device, opened: StatusView, signal: AbortSignal) 
     id,
     status,
     members,
+    owners,
     refreshMembers: askMembers,
     on(name, listen) {
       const listener = (event: Event) => event.event === name && listen(event as never);
@@ -69,8 +78,17 @@ export function follow(device: Device, opened: StatusView, signal: AbortSignal) 
 }
 
 /** The member whose device that is. */
-export const ownerOf = (pool: Pool, device: string) =>
-  pool.members().find((member) => member.devices.some((it) => it.device_id === device));
+export const ownerOf = (pool: Pool, device: string) => pool.owners().get(device);
+
+function byDevice(members: MemberView[], former: Record<string, string | undefined>): Map<string, MemberView> {
+  const byAccount = new Map(members.map((member) => [member.account_id, member]));
+  const owners = new Map(members.flatMap((member) => member.devices.map((it) => [it.device_id, member] as const)));
+  for (const [device, account] of Object.entries(former)) {
+    const owner = byAccount.get(account ?? "");
+    if (owner) owners.set(device, owner);
+  }
+  return owners;
+}
 
 /** Answers what to call after a change: one question is under way at a time, and one always follows the last change. */
 function keepFresh(ask: () => Promise<void>, pauseMs: number, pollMs: number, signal: AbortSignal) {

@@ -71,7 +71,7 @@ function MessageMenu(props: Props) {
       <Item icon={ICONS.reply} act={() => talk.draft.reply(view())}>
         {view().whispered_to ? t("Reply in a whisper") : t("Reply")}
       </Item>
-      {mine && isText && (
+      {mine && (
         <Item icon={ICONS.edit} act={() => talk.draft.edit(view())}>
           {t("Edit")}
         </Item>

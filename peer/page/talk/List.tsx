@@ -12,7 +12,7 @@ import { Message } from "./Message";
 import { OfferRow } from "./OfferRow";
 import { ICONS } from "./parts";
 import { Proposal } from "./Proposal";
-import { type Row, continues, createRows } from "./rows";
+import { type Row, continues } from "./rows";
 import { setSought, sought, useTalk } from "./state";
 import { day, sameDay } from "./time";
 
@@ -48,7 +48,7 @@ export function List() {
 
   // Whatever comes or goes above the reader, the row at the top of the screen stays there.
   const shown = createMemo(
-    on(createRows(history, talk.people, talk.partner), (rows, old) => {
+    on(talk.rows, (rows, old) => {
       if (!old?.length || !list) return { rows, shift: false };
       const was = indexAt(0);
       const index = rows.lastIndexOf(old[was]);
@@ -66,7 +66,7 @@ export function List() {
     return index < 0 ? rows().length - 1 : index;
   });
   const isStop = createSelector(() => rows()[stop()]);
-  const firstUnread = createMemo(() => (unread.first() ? rows().lastIndexOf(history.get(unread.first()!)!) : -1));
+  const firstUnread = createMemo(() => (unread.first() ? rows().findLastIndex((it) => it.id === unread.first()) : -1));
   const [unreadSeen, setUnreadSeen] = createSignal<string>();
 
   let lastOffset = 0;

@@ -4,6 +4,7 @@ import { type JSX, Show } from "solid-js";
 import type { MessageView, OfferView } from "../api";
 import { OfferCard } from "../files/OfferCard";
 import { t } from "../i18n";
+import { Mark } from "./Delivery";
 import { Heading, Reactions } from "./Message";
 import { ICONS, Tool } from "./parts";
 import { type Opened, useTalk } from "./state";
@@ -17,9 +18,6 @@ export function OfferRow(props: { offer: OfferView; tabindex: number }): JSX.Ele
     retracted: false,
     gap_before: false,
     reply_to: null,
-    mentions: [],
-    mentions_me: false,
-    edited: false,
   });
   const message = { kind: "offer", id: props.offer.message, view } as const;
   const open = (what: Opened["what"]) => (event: { currentTarget: HTMLElement }) =>
@@ -29,6 +27,7 @@ export function OfferRow(props: { offer: OfferView; tabindex: number }): JSX.Ele
     if (event.target !== event.currentTarget || event.ctrlKey || event.metaKey || event.altKey || !message.id) return;
     if (event.key === "Enter") open("menu")(event);
     else if (event.key === "r") talk.draft.reply(view());
+    else if (event.key === "e" && talk.people.isMine(view())) talk.draft.edit(view());
     else return;
     event.preventDefault();
   }
@@ -36,7 +35,11 @@ export function OfferRow(props: { offer: OfferView; tabindex: number }): JSX.Ele
   return (
     <div
       class="talk-item"
-      classList={{ "talk-whispered": !!props.offer.whispered_to, "talk-opened": talk.opened()?.message === message }}
+      classList={{
+        "talk-mentioned": props.offer.mentions_me,
+        "talk-whispered": !!props.offer.whispered_to,
+        "talk-opened": talk.opened()?.message === message,
+      }}
       role="group"
       aria-label={t("Shared by {author}", { author: props.offer.author })}
       tabindex={props.tabindex}
@@ -45,6 +48,10 @@ export function OfferRow(props: { offer: OfferView; tabindex: number }): JSX.Ele
       <Heading of={props.offer} />
       <div class="talk-card">
         <OfferCard offer={props.offer} />
+        <Show when={props.offer.edited}>
+          <span class="talk-aside">{t("(edited)")}</span>
+        </Show>
+        <Show when={props.offer.delivery}>{(it) => <Mark delivery={it()} onClick={open("delivery")} />}</Show>
       </div>
       <Show when={message.id}>
         <Reactions message={message} />

@@ -22,11 +22,12 @@ function marked(source: string, words: string[]) {
 }
 
 export function Search() {
-  const [{ device }, pool] = [useApp(), usePool()];
+  const [{ device, attempt, notify }, pool] = [useApp(), usePool()];
   const [words, setWords] = createSignal<string[]>([]);
   const [from, setFrom] = createSignal("");
   const [mentions, setMentions] = createSignal(false);
   const [results, setResults] = createSignal<MessageView[]>([]);
+  const [offerCount, setOfferCount] = createSignal(0);
   const [wanted, setWanted] = createSignal(SEARCH_RESULTS);
   const [busy, setBusy] = createSignal(false);
   const [failure, setFailure] = createSignal<string>();
@@ -34,6 +35,7 @@ export function Search() {
   const [before, setBefore] = createSignal<string | null>();
   const isAsked = () => words().length > 0 || !!from() || mentions();
   let search: AbortController;
+  let date!: HTMLInputElement;
   let input!: HTMLInputElement;
 
   async function goOn() {
@@ -74,11 +76,20 @@ export function Search() {
   pool.on("edited", (message) => setResults((all) => all.map((it) => (it.id === message.id ? message : it))));
   onMount(() => input.focus());
 
+  async function goToDate(event: SubmitEvent): Promise<void> {
+    event.preventDefault();
+    const start = { since_ms: Math.max(new Date(`${date.value}T00:00`).getTime(), 0) };
+    const items = await attempt(device.ask("timeline", { start, limit: 1 }));
+    if (items?.length) jumpTo("offer" in items[0] ? items[0].offer.message : items[0].id);
+    else if (items) notify(t("Nothing found."));
+  }
+
   function summary() {
     if (!isAsked()) return t("Looks through all that this device has.");
     if (busy()) return t("Searching…");
     if (results().length > wanted()) return tn(wanted(), "The newest result", "The newest {count} results");
-    return results().length ? tn(results().length, "{count} result", "{count} results") : t("Nothing found.");
+    const count = results().length + offerCount();
+    return count ? tn(count, "{count} result", "{count} results") : t("Nothing found.");
   }
 
   return (
@@ -101,11 +112,15 @@ export function Search() {
           <input type="checkbox" onChange={(event) => setMentions(event.target.checked)} /> {t("Mentions me")}
         </label>
       </div>
+      <form class="row small" onSubmit={(event) => void goToDate(event)}>
+        <input ref={date} class="grow" type="date" required max="9999-12-31" aria-label={t("Date")} />
+        <button>{t("Go to date")}</button>
+      </form>
       <p class="muted small" role="status">
         {summary()}
       </p>
-      <Show when={words().length > 0 && !mentions()}>
-        <FoundOffers words={words()} from={from() || undefined} />
+      <Show when={words().length > 0 || mentions()}>
+        <FoundOffers words={words()} from={from() || undefined} mentions={mentions()} onCount={setOfferCount} />
       </Show>
       <ul class="plain">
         <For each={results().slice(0, wanted())}>

@@ -3,6 +3,7 @@
 import { type Accessor, createEffect, createSignal, onCleanup } from "solid-js";
 import type { DeviceView, Event } from "../api";
 import { useApp } from "../context";
+import { useTransfers } from "../files/transfers";
 import type { History } from "./history";
 import { createFollowed } from "./lists";
 
@@ -16,13 +17,20 @@ export interface Activity {
   reportTyping(active: boolean): void;
 }
 
-/** `watching` says whether the end of the conversation is on the screen. With `partner`, it has only their whispers. */
-export function createActivity(history: History, watching: () => boolean, partner?: string): Activity {
+/** `read` is the newest message while it is on the screen. With `partner`, it has only their whispers. */
+export function createActivity(
+  history: History,
+  read: () => string | undefined,
+  followPosition: () => Promise<void>,
+  partner?: string,
+): Activity {
   const { device, home } = useApp();
+  const transfers = useTransfers();
   const [typists, setTypists] = createSignal<DeviceView[]>([]);
   const undelivered = createFollowed(
     () => device.ask("undelivered", {}),
     "message",
+    "offer",
     "edited",
     "retracted",
     "withdrawn",
@@ -33,8 +41,11 @@ export function createActivity(history: History, watching: () => boolean, partne
   function onEvent(event: Event) {
     // Indicators are about messages to the whole pool.
     if (event.event === "typing") return void setTypists(partner ? [] : event.devices);
-    if (event.event === "delivery")
+    if (event.event === "delivery") {
       for (const { id, delivery } of event.messages) history.get(id)?.set((old) => ({ ...old, delivery }));
+      if (event.messages.some((it) => !history.get(it.id))) void transfers.refresh();
+      if (!event.messages.length) void followPosition();
+    }
     void undelivered.refresh();
   }
   const life = new AbortController();
@@ -47,9 +58,10 @@ export function createActivity(history: History, watching: () => boolean, partne
   });
 
   createEffect(() => {
-    const newest = watching() && history.messages().at(-1);
-    if (!newest) return;
-    const message = newest.id;
+    // A message that arrives late is read too, although the newest stays the same.
+    history.messages();
+    const message = read();
+    if (!message) return;
     quietly(
       partner ? device.ask("mark_whispers_read", { with: partner, message }) : device.ask("mark_read", { message }),
     );

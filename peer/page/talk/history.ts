@@ -28,7 +28,7 @@ export type History = ReturnType<typeof createHistory>;
 export interface Reader {
   /** Whether old messages may be let go. */
   following(): boolean;
-  opened(newest: MessageView[]): void;
+  opened(newest: MessageView[]): Promise<void>;
   /** Never called for what was there before. */
   arrived(messages: MessageView[]): void;
 }
@@ -102,7 +102,7 @@ export function createHistory(reader: Reader, partner?: string) {
   const catchUp = inTurn(async () => {
     if (!ready()) {
       const newest = await read(FIRST_PAGE_MESSAGES);
-      reader.opened(newest.map((one) => one.view()));
+      await reader.opened(newest.map((one) => one.view()));
       replace(newest, !newest.length);
     }
     const [wanted, whole, old] = [unplaced, doubted, messages()];

@@ -1,6 +1,5 @@
 // Who is behind a device. While the cluster is away little may be known of that.
 
-import { createMemo } from "solid-js";
 import type { DeviceView } from "../api";
 import { useApp, usePool } from "../context";
 import { RANK } from "../people/roles";
@@ -9,9 +8,7 @@ export type People = ReturnType<typeof createPeople>;
 
 export function createPeople() {
   const [app, pool] = [useApp(), usePool()];
-  const owners = createMemo(
-    () => new Map(pool.members().flatMap((it) => it.devices.map(({ device_id }) => [device_id, it] as const))),
-  );
+  const { owners } = pool;
   return {
     myLogin: () => app.home().account?.login_name ?? "",
     isAdmin: () => pool.members().some((it) => it.me && ["owner", "admin"].includes(it.role)),

@@ -1,6 +1,6 @@
 // What the list shows: the messages in their order, and offers and proposals between them by their times.
 
-import { type Accessor, createMemo, mapArray, untrack } from "solid-js";
+import { type Accessor, createEffect, createMemo, mapArray, untrack } from "solid-js";
 import type { OfferView, ProposalView } from "../api";
 import { useTransfers } from "../files/transfers";
 import type { Held, History } from "./history";
@@ -37,7 +37,8 @@ export const proposalCards = (list: Accessor<ProposalView[] | undefined>) =>
 
 /** With `partner`, it has only the offers that were whispered to or by that person, and no proposals. */
 export function createRows(history: History, people: People, partner?: string): Accessor<Row[]> {
-  const all = useTransfers().cards;
+  const { cards: all, reachBack } = useTransfers();
+  createEffect(() => history.ready() && reachBack(history.complete() ? 0 : (history.messages().at(0)?.at_ms ?? 0)));
   const offers = cards(
     "offer",
     () => all().filter((it) => !partner || people.isBetween(it, partner)),

@@ -1,6 +1,6 @@
 // What the parts of the conversation share.
 
-import { createContext, createEffect, createSignal, useContext } from "solid-js";
+import { createContext, createEffect, createMemo, createSignal, useContext } from "solid-js";
 import type { MessageView } from "../api";
 import { useApp } from "../context";
 import { createModeration } from "../people/moderation";
@@ -11,6 +11,7 @@ import type { Draft } from "./draft";
 import { type Held, createHistory } from "./history";
 import { createNotices } from "./lists";
 import type { People } from "./people";
+import { createRows } from "./rows";
 import { createUnread } from "./unread";
 
 /** The message that the list is to go to. */
@@ -45,9 +46,9 @@ export function createTalk(people: People, draft: Draft, partner?: string) {
   const watching = () => following() && visible();
   const unread = createUnread(people, watching, partner);
   const history = createHistory({ following, opened: unread.opened, arrived: unread.arrived }, partner);
-  createEffect(
-    () => watching() && history.ready() && unread.readUpTo(history.messages().at(-1) ?? { id: "", at_ms: 0 }),
-  );
+  const rows = createRows(history, people, partner);
+  const newest = createMemo(() => rows().findLast((it) => it.kind !== "proposal"));
+  createEffect(() => watching() && history.ready() && unread.readUpTo(newest() ?? { id: "", at_ms: 0 }));
 
   // The device names only the first few who have reacted.
   const [ownSigns, setOwnSigns] = createSignal<Record<string, boolean>>({});
@@ -71,8 +72,9 @@ export function createTalk(people: People, draft: Draft, partner?: string) {
     moderation: createModeration(),
     people,
     history,
+    rows,
     unread,
-    activity: createActivity(history, watching, partner),
+    activity: createActivity(history, () => (watching() ? newest()?.id : undefined), unread.followPosition, partner),
     draft,
     pinned,
     isPinned,

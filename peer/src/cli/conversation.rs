@@ -14,8 +14,8 @@ use crate::api::{ApiError, CaptionedOffer, Preview, Reply, Request};
 pub(super) enum ConversationCommand {
     /// Send a private message or files to one person or device
     ///
-    /// It can be read by the devices that the person has in the pool now, online or not, and by your own. A device that first
-    /// opens the pool later cannot read it. Replies, edits and reactions to a whisper are private too.
+    /// It can be read by the person's devices, online or not, and by your own, also by those that are added later.
+    /// Replies, edits and reactions to a whisper are private too.
     #[command(after_help = WHISPER_HELP)]
     Whisper {
         /// A login name, or NAME/DEVICE for one device
@@ -23,7 +23,7 @@ pub(super) enum ConversationCommand {
         /// The message; "-" reads it from standard input
         #[arg(required_unless_present = "file", conflicts_with = "file")]
         text: Vec<String>,
-        /// Offer these files and folders instead
+        /// Offer these files and folders instead; "-" offers a copy of standard input
         #[arg(long, short, num_args = 1.., value_name = "PATH", value_parser = paths::value_parser())]
         file: Vec<PathBuf>,
         /// Text to show with the files
@@ -97,7 +97,15 @@ impl ConversationCommand {
     }
 }
 
-pub(super) async fn run(context: &Context, command: ConversationCommand) -> Result<(), ApiError> {
+pub(super) async fn run(context: &Context, mut command: ConversationCommand) -> Result<(), ApiError> {
+    let mut spool = None;
+    if let ConversationCommand::Whisper { file, .. } = &mut command
+        && *file == [PathBuf::from("-")]
+    {
+        let copy =
+            super::pipes::spool_stdin(context, &mut LocalClient::connect(&context.home).await?, "stdin".into()).await?;
+        (spool, *file) = (Some(copy.0), copy.1);
+    }
     let request = command.into_request()?;
     let is_reaction = matches!(request, Request::React { .. });
     let mut bar = Progress::new(context.json);
@@ -111,7 +119,10 @@ pub(super) async fn run(context: &Context, command: ConversationCommand) -> Resu
                 delivery::note_if_alone(context).await;
             }
         }
-        Reply::Offered(offer) => context.print(&offer, |offer| say!("{}", print::format_offer(offer))),
+        Reply::Offered(offer) => {
+            spool.into_iter().for_each(crate::files::Spool::keep);
+            context.print(&offer, |offer| say!("{}", print::format_offer(offer)));
+        }
         other => return Err(unexpected_reply_error(&other)),
     }
     Ok(())

@@ -1,8 +1,7 @@
-//! Commands that the open pool's daemon executes, such as `say`, `history` and `close`.
+//! Commands that the open pool's daemon executes, such as `say`, `status` and `close`.
 
 use super::local_client::LocalClient;
-use super::stored_pools::MessageSource;
-use super::{Context, delivery, offer_history, print, uploads, warnings};
+use super::{Context, delivery, print, uploads, warnings};
 use crate::api::{
     ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request, StatusView, UploadView,
 };
@@ -31,22 +30,6 @@ pub(super) struct SayArgs {
 pub(super) struct RetractArgs {
     /// The message's id, shown after its time (such as 3f9:12)
     message: String,
-}
-
-#[derive(Args, Debug)]
-pub(super) struct HistoryArgs {
-    /// Show this many of the newest messages
-    #[arg(short = 'n', long, default_value_t = 50)]
-    limit: usize,
-    /// Include your saved messages that this device lacks; needs the cluster
-    #[arg(long)]
-    saved: bool,
-    /// Include file offers with --json too; the text always has them
-    #[arg(long)]
-    offers: bool,
-    /// Read this pool from the disk, by its name or id; needs no cluster, login or membership [default: the open pool]
-    #[arg(long, value_name = "NAME", conflicts_with = "saved")]
-    pool: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -166,35 +149,6 @@ fn read_message(from: impl Read) -> Result<String, ApiError> {
 pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Result<(), ApiError> {
     request_and_print_done(context, Request::Retract { message: args.message }, "Retracted").await?;
     delivery::note_if_alone(context).await;
-    Ok(())
-}
-
-pub(super) async fn print_history(context: &Context, args: HistoryArgs) -> Result<(), ApiError> {
-    let mut source = MessageSource::open(&context.home, args.pool.as_deref()).await?;
-    let mut messages: Vec<MessageView> = Vec::new();
-    // Page backwards until there are enough messages or a page is empty.
-    while messages.len() < args.limit {
-        let limit = args.limit - messages.len();
-        let before = messages.first().map(|message| message.id.clone());
-        match source.history(limit, before).await? {
-            Reply::History(older) if older.is_empty() => break,
-            Reply::History(older) => drop(messages.splice(0..0, older)),
-            other => return Err(unexpected_reply_error(&other)),
-        }
-    }
-    if let MessageSource::Open(local) = &mut source
-        && args.saved
-        && let Reply::Status(open) = local.request_and_wait(Request::Status, drop).await?
-    {
-        super::saved::merge_into_history(context, &open, &mut messages).await?;
-        messages.drain(..messages.len().saturating_sub(args.limit));
-    }
-    let offers = if args.offers || !context.json { source.past_offers(&[], None).await? } else { Vec::new() };
-    // Release the home before printing, which may wait for a pager.
-    drop(source);
-    context.print(&offer_history::merge(messages, offers, args.limit), |lines| {
-        lines.iter().for_each(|line| say!("{}", line.format(print::message_in_history)));
-    });
     Ok(())
 }
 

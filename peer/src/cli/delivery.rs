@@ -12,6 +12,7 @@ use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::signals::Signals;
 use super::{Context, print};
+use crate::api::queries::{Answer, Query, TimelineItem, TimelineStart};
 use crate::api::{ApiError, DeliveryState, DeliveryView, MessageView, Reply, Request};
 use crate::home::HomeFolder;
 
@@ -45,11 +46,13 @@ fn switch_parser() -> impl TypedValueParser<Value = bool> {
     PossibleValuesParser::new(["on", "off"]).map(|word| word.eq_ignore_ascii_case("on"))
 }
 
-pub(super) fn privacy(context: &Context, args: &PrivacyArgs) -> Result<(), ApiError> {
+pub(super) async fn privacy(context: &Context, args: &PrivacyArgs) -> Result<(), ApiError> {
     context.print(&context.home.change_privacy(args.read_marks, args.typing)?, |settings| {
         let word = |is_on| if is_on { "on" } else { "off" };
         say!("read marks  {}\ntyping      {}", word(settings.read_marks), word(settings.typing));
     });
+    // An open pool passes the change on to the account's other devices.
+    crate::local_client::request_daemon_reload(&context.home).await;
     Ok(())
 }
 
@@ -82,6 +85,14 @@ pub(super) async fn receipts(context: &Context, ReceiptsArgs { message }: Receip
 
 /// Returns the mark of this device's message with a full or short id.
 async fn find_mark(local: &mut LocalClient, id: &str) -> Option<DeliveryView> {
+    let query = Query::Timeline { start: TimelineStart::At(id.into()), limit: 1, only_offers: false };
+    if let Ok(Answer::Timeline(mut items)) = local.query(&query).await {
+        return match items.pop()? {
+            TimelineItem::Offer(past) => past.offer.marks.delivery,
+            TimelineItem::Message(message) => message.marks.delivery,
+        };
+    }
+    // The daemon of an earlier release has only the history.
     let counter = format!(":{}", id.rsplit_once([':', '.'])?.1);
     let is_it = |message: &&MessageView| message.from.this_device && message.id.ends_with(&counter);
     let mut before = None;

@@ -29,6 +29,17 @@ pub(super) async fn find_pool(cluster: &Cluster, text: &str) -> Result<KnownPool
     }
 }
 
+pub(super) async fn only_pool(cluster: &Cluster) -> Result<KnownPool, ApiError> {
+    match &pools::list(cluster, &print::warn).await?.0[..] {
+        [only] => Ok(only.clone()),
+        [] => Err(ApiError::new(
+            ErrorCode::Invalid,
+            "you are in no pool yet. Join one, or run: rockpool pool create NAME",
+        )),
+        _ => Err(ApiError::new(ErrorCode::Invalid, "you are in several pools: name one (see: rockpool pool ls)")),
+    }
+}
+
 /// Decodes a pool's hex id.
 pub(super) fn id_bytes(pool: &KnownPool) -> Result<[u8; 16], ApiError> {
     hex::decode(&pool.pool_id).ok().and_then(|bytes| bytes.try_into().ok()).ok_or_else(|| {

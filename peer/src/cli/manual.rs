@@ -48,6 +48,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("contacts.json, retention.json", "Contacts' keys, and the limits set with `pool keep`"),
     ("transfers.json, lan.json", "The settings of `limit`, `accept` and `lan`"),
     ("blocked.json", "The people whom you have blocked or muted"),
+    ("shared-settings.json", "When each setting that your devices share was last changed"),
     (
         "store.redb",
         "Messages, offers and downloads. Retracted and expired messages leave the file when the pool is closed; the file \

@@ -44,19 +44,28 @@ fn parse_disk_limit(text: &str) -> Result<u64, String> {
 
 pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiError> {
     let (home, cluster) = (&context.home, cluster_of(&context.home)?);
-    let pool = find_pool(&cluster, &args.pool).await?;
-    let (id, name) = (PoolId(id_bytes(&pool)?), print::sanitize_line(&pool.name));
+    let found = find_pool(&cluster, &args.pool).await;
+    let (id, name) = match &found {
+        Ok(pool) => (PoolId(id_bytes(pool)?), pool.name.clone()),
+        // The files outlast the membership.
+        Err(error) if args.off => {
+            super::stored_pools::find_stored(home, &args.pool).await.map_err(|_| error.clone())?
+        }
+        Err(error) => return Err(error.clone()),
+    };
+    let name = print::sanitize_line(&name);
     let change = if args.off { Some(0) } else { args.disk };
     if let Some(disk_bytes) = change {
         home.save_mirror_limit(id, NonZeroU64::new(disk_bytes))?;
     }
     if args.disk.is_some() && LocalClient::try_connect(home).await?.is_none() {
+        let pool = found?;
         ensure_trusted(&cluster, &pool, false).await?;
         open::spawn_background_daemon(context, &pool, None).await?;
     }
     let deleted = if args.off { ". Its mirrored files are deleted, also from the trash" } else { "" };
-    let Some(mut local) = connect_if_open(context, &pool.pool_id).await? else {
-        let folder = home.mirror_path(&pool.pool_id);
+    let Some(mut local) = connect_if_open(context, &id.to_string()).await? else {
+        let folder = home.mirror_path(&id.to_string());
         if args.off
             && let Err(error) = crate::files::remove_tree(&folder).and_then(|()| home.trash().delete_from(&folder))
         {

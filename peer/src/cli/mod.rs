@@ -55,6 +55,7 @@ mod doctor;
 mod downloads;
 mod durations;
 mod get;
+mod history;
 mod known_pools;
 mod lan;
 mod line_mode;
@@ -260,13 +261,13 @@ enum Command {
     /// A line marks each place where messages are known to exist but have not arrived yet. Times come from the author's
     /// clock, but are never in the future; the order does not depend on them. This device's messages show how far they have
     /// come.
-    History(daemon_commands::HistoryArgs),
+    History(history::HistoryArgs),
     /// Show which devices have one of this device's messages, and who has read it
     ///
     /// "Passed on" means that a device has the message but has not confirmed it as a recipient: it is your own, only
     /// carries a whisper, or runs an earlier release.
     Receipts(delivery::ReceiptsArgs),
-    /// Show or set whether this device sends read marks and typing indicators
+    /// Show or set whether your devices send read marks and typing indicators
     ///
     /// The settings apply at once, in every pool. You still see those of others. Delivery is always confirmed.
     Privacy(delivery::PrivacyArgs),
@@ -443,9 +444,9 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Board(args) => board::run(&context, args).await,
         Command::Moderation(command) => moderation::run(&context, command).await,
         Command::Retract(args) => daemon_commands::retract_message(&context, args).await,
-        Command::History(args) => daemon_commands::print_history(&context, args).await,
+        Command::History(args) => history::run(&context, args).await,
         Command::Receipts(args) => delivery::receipts(&context, args).await,
-        Command::Privacy(args) => delivery::privacy(&context, &args),
+        Command::Privacy(args) => delivery::privacy(&context, &args).await,
         Command::Kept(command) => stored::run(&context, command).await,
         Command::Offers(args) => get::list_offers(&context, args).await,
         Command::Send(args) => send::run(&context, args).await,

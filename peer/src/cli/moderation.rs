@@ -9,13 +9,13 @@ use crate::api::{ApiError, ModerationRequest, ModerationView, Reply, Request};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ModerationCommand {
-    /// Hide a person's messages, whispers, files and reactions on this device
+    /// Hide a person's messages, whispers, files and reactions on all your devices
     ///
     /// It applies to all your pools, and the person is not told. They still see what you write to a pool. Without a name,
     /// it lists who is blocked.
     #[command(after_help = "Examples:\n  rockpool block bob\n  rockpool block bob --undo")]
     Block(PersonArgs),
-    /// Get no notifications for a person's messages on this device
+    /// Get no notifications for a person's messages on any of your devices
     ///
     /// It applies to all your pools. Without a name, it lists who is muted.
     #[command(after_help = "Examples:\n  rockpool mute bob\n  rockpool mute bob --undo")]
@@ -69,8 +69,8 @@ pub(super) async fn run(context: &Context, command: ModerationCommand) -> Result
 
 fn format_people(state: &str, people: &[String]) -> String {
     match people {
-        [] => format!("Nobody is {state} on this device"),
-        _ => format!("On this device you have {state}: {}", print::sanitize_line(&people.join(", "))),
+        [] => format!("Nobody is {state}"),
+        _ => format!("You have {state}: {}", print::sanitize_line(&people.join(", "))),
     }
 }
 

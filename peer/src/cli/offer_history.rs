@@ -2,47 +2,42 @@
 
 use std::collections::BTreeMap;
 
-use serde::Serialize;
-
 use super::line_wrap::wrap_to_terminal;
 use super::print;
+use crate::api::queries::TimelineItem;
 use crate::api::{MessageView, PastOffer};
 
-/// A message or an offer. In JSON, only an offer has the key `offer`.
-#[derive(Serialize)]
-#[serde(untagged)]
-pub(super) enum HistoryLine {
-    Message(MessageView),
-    Offer(PastOffer),
-}
-
-impl HistoryLine {
-    pub(super) fn format(&self, format_message: fn(&MessageView) -> String) -> String {
-        let PastOffer { offer, open, replaced_by, .. } = match self {
-            HistoryLine::Message(message) => return format_message(message),
-            HistoryLine::Offer(past) => past,
-        };
-        let state = match replaced_by {
-            Some(new) => format!(" (replaced by {new:.12})"),
-            None if *open => String::new(),
-            None => " (withdrawn)".into(),
-        };
-        let to = offer.whispered_to.as_ref().map(|to| format!(" (whispered to {})", print::sanitize_line(to)));
-        wrap_to_terminal(format!(
-            "{} * offer {:.12}{state}{} <{}> {}, {}{}",
-            print::format_local_time(offer.at_ms),
-            offer.id,
-            to.unwrap_or_default(),
-            print::format_device(&offer.from),
-            print::sanitize_line(&offer.name),
-            print::format_size(offer.bytes, offer.files),
-            print::format_offer_metadata(&offer.marks),
-        ))
-    }
+pub(super) fn format(item: &TimelineItem, format_message: fn(&MessageView) -> String) -> String {
+    let PastOffer { offer, open, replaced_by, .. } = match item {
+        TimelineItem::Message(message) => return format_message(message),
+        TimelineItem::Offer(past) => past,
+    };
+    let state = match replaced_by {
+        Some(new) => format!(" (replaced by {new:.12})"),
+        None if *open => String::new(),
+        None => " (withdrawn)".into(),
+    };
+    let to = offer.whispered_to.as_ref().map(|to| format!(" (whispered to {})", print::sanitize_line(to)));
+    wrap_to_terminal(format!(
+        "{}{} * offer {:.12}{state}{} <{}> {}, {}{}",
+        print::format_local_time(offer.at_ms),
+        offer
+            .marks
+            .delivery
+            .as_ref()
+            .map(|it| format!(" [{}]", super::delivery_text::describe(it)))
+            .unwrap_or_default(),
+        offer.id,
+        to.unwrap_or_default(),
+        print::format_device(&offer.from),
+        print::sanitize_line(&offer.name),
+        print::format_size(offer.bytes, offer.files),
+        print::format_offer_metadata(&offer.marks),
+    ))
 }
 
 /// Interleaves two lists in the pool's order or else by time, keeping the order of each, and returns the last `limit` lines.
-pub(super) fn merge(messages: Vec<MessageView>, offers: Vec<PastOffer>, limit: usize) -> Vec<HistoryLine> {
+pub(super) fn merge(messages: Vec<MessageView>, offers: Vec<PastOffer>, limit: usize) -> Vec<TimelineItem> {
     let places: BTreeMap<&str, usize> = messages.iter().map(|it| it.id.as_str()).chain([""]).zip(0..).collect();
     let mut latest = messages.len();
     let place = |offer: PastOffer| {
@@ -52,10 +47,10 @@ pub(super) fn merge(messages: Vec<MessageView>, offers: Vec<PastOffer>, limit: u
     };
     let (mut offers, mut lines) = (Vec::from_iter(offers.into_iter().rev().map(place)), Vec::new());
     for (index, message) in messages.into_iter().enumerate() {
-        lines.extend(std::iter::from_fn(|| offers.pop_if(|it| it.0 <= index)).map(|it| HistoryLine::Offer(it.1)));
-        lines.push(HistoryLine::Message(message));
+        lines.extend(std::iter::from_fn(|| offers.pop_if(|it| it.0 <= index)).map(|it| TimelineItem::Offer(it.1)));
+        lines.push(TimelineItem::Message(message));
     }
-    lines.extend(offers.into_iter().rev().map(|it| HistoryLine::Offer(it.1)));
+    lines.extend(offers.into_iter().rev().map(|it| TimelineItem::Offer(it.1)));
     lines.split_off(lines.len().saturating_sub(limit))
 }
 
@@ -79,8 +74,8 @@ mod tests {
             serde_json::from_value(past).unwrap()
         });
         let ids = merge(messages.into(), offers.into(), 9).into_iter().map(|line| match line {
-            HistoryLine::Message(it) => it.id,
-            HistoryLine::Offer(it) => it.offer.id,
+            TimelineItem::Message(it) => it.id,
+            TimelineItem::Offer(it) => it.offer.id,
         });
         assert_eq!(String::from_iter(ids), "123456");
     }

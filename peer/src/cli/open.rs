@@ -27,8 +27,8 @@ const LOG_BYTES_MAX: u64 = 4 * 1024 * 1024;
     after_help = "Examples:\n  rockpool open reef            chat here; /help inside shows more\n  rockpool open reef --detach   stay in the background, for the other commands\n  rockpool open reef --json     print events, for programs\n\nROCKPOOL_ICE_SERVERS replaces the cluster's STUN and TURN servers. It holds URLs separated by spaces, or iceServers JSON:\n  [{\"urls\": \"turn:turn.example.org:3478\", \"username\": \"ann\", \"credential\": \"SECRET\"}]"
 )]
 pub(super) struct OpenArgs {
-    /// The pool's name, id or unique id prefix
-    pool: String,
+    /// The pool's name, id or unique id prefix [default: your only pool]
+    pool: Option<String>,
     /// Run in the background, and return once the pool is open
     #[arg(long)]
     detach: bool,
@@ -60,7 +60,10 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     context.home.check_device_key()?;
     let ice_servers = super::doctor::ice_servers_from_env()?;
     let cluster = cluster_of(&context.home)?;
-    let pool = known_pools::find_pool(&cluster, &args.pool).await?;
+    let pool = match &args.pool {
+        Some(text) => known_pools::find_pool(&cluster, text).await?,
+        None => known_pools::only_pool(&cluster).await?,
+    };
     let id = PoolId(known_pools::id_bytes(&pool)?);
     // The parent of a background process has already done this check.
     if !args.background {

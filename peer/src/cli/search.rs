@@ -80,7 +80,7 @@ pub(super) async fn search(context: &Context, args: SearchArgs) -> Result<(), Ap
     drop(source);
     context.print(&super::offer_history::merge(found, offers, limit), |found| match found.as_slice() {
         [] => note!("No message on this device matches"),
-        found => found.iter().for_each(|line| say!("{}", line.format(print::format_message))),
+        found => found.iter().for_each(|line| say!("{}", super::offer_history::format(line, print::format_message))),
     });
     Ok(())
 }

@@ -30,7 +30,7 @@ pub(super) struct SendArgs {
     /// The file name for standard input [default: stdin]
     #[arg(long)]
     name: Option<String>,
-    /// Text to show with the files. An offer with a caption expires like a message
+    /// Text to show with the files
     #[arg(long, value_name = "TEXT")]
     caption: Option<String>,
     /// Offer a new version whenever one of these files changes, whatever is written to it. Files added later are left out

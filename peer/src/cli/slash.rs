@@ -177,7 +177,7 @@ fn split_text<'a>(command: &clap::Command, line: &'a str) -> Result<(&'a str, &'
     Ok((&line[..line.len() - options.len()], options))
 }
 
-/// Splits a line into words, honouring quotes. Returns `None` on an unclosed quote.
+/// Splits a line into words, honouring quotes and escaped spaces. Returns `None` on an unclosed quote.
 pub(super) fn split_words(line: &str) -> Option<Vec<String>> {
     let mut line = line.trim_start();
     std::iter::from_fn(|| (!line.is_empty()).then(|| take_word(&mut line))).collect()
@@ -185,8 +185,15 @@ pub(super) fn split_words(line: &str) -> Option<Vec<String>> {
 
 fn take_word(line: &mut &str) -> Option<String> {
     let (mut characters, mut word, mut quote) = (line.chars(), String::new(), None);
-    for character in characters.by_ref() {
+    while let Some(character) = characters.next() {
         match (quote, character) {
+            // Terminals escape these in the name of a dropped file. On Windows a backslash separates folders.
+            (None, '\\')
+                if !std::path::is_separator('\\')
+                    && characters.as_str().starts_with([' ', '\'', '"', '(', ')', '&']) =>
+            {
+                word.extend(characters.next())
+            }
             (Some(open), _) if open == character => quote = None,
             (None, '"' | '\'') => quote = Some(character),
             (None, _) if character.is_whitespace() => break,
@@ -214,6 +221,10 @@ mod tests {
         assert!(parse("nonsense here", "aa11").unwrap_err().contains("//"));
         same("reply 3f9:1 -1 from me", &["reply", "3f9:1", "--", "-1 from me"]);
         same("whisper bob --file '/a b' /c", &["whisper", "bob", "--file", "/a b", "/c"]);
+        assert!(
+            std::path::is_separator('\\')
+                || split_words(r"my\ pic\ \(1\).jpg a\*").unwrap() == ["my pic (1).jpg", r"a\*"]
+        );
         same("pool role bob admin", &["pool", "role", "aa11", "bob", "admin"]);
         same("pool invite --uses 2", &["pool", "invite", "aa11", "--uses", "2"]);
         same("pool invites other", &["pool", "invites", "other"]);

@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::known_pools::id_bytes;
 use super::stranded;
 use super::{Context, confirm, print};
+use crate::api::queries::{Answer, Query};
 use crate::api::{ApiError, ErrorCode, Reply, Request, Search};
 use crate::home::{DaemonLock, HomeFolder};
 use crate::local_client::{DAEMON_POLL_INTERVAL, DAEMON_WAIT_TIMEOUT, LocalClient, StoreRequest};
@@ -140,6 +141,11 @@ struct PoolOnDisk {
     member: bool,
 }
 
+/// Returns the id and the name of a pool in the store.
+pub(super) async fn find_stored(home: &HomeFolder, text: &str) -> Result<(PoolId, String), ApiError> {
+    Snapshot::take(home, None).await?.find(text).map(|pool| (pool.id, pool.name))
+}
+
 /// Where `history`, `search` and `export` read messages from.
 pub(super) enum MessageSource {
     Open(LocalClient),
@@ -193,6 +199,13 @@ impl MessageSource {
                 }
             }
             MessageSource::Stored(pool, snapshot) => snapshot.checked(Ok(pool.past_offers(words, from))),
+        }
+    }
+
+    pub(super) async fn query(&mut self, query: &Query) -> Result<Answer, ApiError> {
+        match self {
+            MessageSource::Open(local) => local.query(query).await,
+            MessageSource::Stored(pool, snapshot) => snapshot.checked(pool.query(query)),
         }
     }
 

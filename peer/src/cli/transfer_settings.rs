@@ -46,10 +46,14 @@ pub(super) async fn limit(context: &Context, args: LimitArgs) -> Result<(), ApiE
         (None, None) => Request::TransferSettings,
         (upload, download) => Request::LimitRates { upload, download },
     };
-    let mut settings = ask(context, request).await?;
-    if let Some(enabled) = args.relay {
-        settings = ask(context, Request::RelayFiles { enabled }).await?;
-    }
+    let settings = match (LocalClient::try_connect(&context.home).await?, args.relay) {
+        (None, relays) => context.home.change_limits(args.up, args.down, relays)?,
+        (_, None) => ask(context, request).await?,
+        (_, Some(enabled)) => {
+            ask(context, request).await?;
+            ask(context, Request::RelayFiles { enabled }).await?
+        }
+    };
     context.print(&settings, |settings| {
         let shown = |rate: Option<u64>| rate.map_or("no limit".into(), |it| format!("{}/s", print::format_bytes(it)));
         say!("up    {}\ndown  {}", shown(settings.upload_bytes_per_second), shown(settings.download_bytes_per_second));

@@ -7,7 +7,6 @@ use rockpool_device::pool::{Call, Caller, FileRequest, transfers};
 use rockpool_peer_core::downloads::{Options, Replace};
 use rockpool_peer_core::names::sanitize_path;
 use rockpool_peer_core::{EntryId, Manifest};
-use rockpool_proto::limits;
 
 use super::offers::{self, OfferRequest};
 use super::pool_daemon::{PendingOffer, PoolDaemon};
@@ -73,10 +72,6 @@ impl PoolDaemon {
         if paths.is_empty() || relative.is_some() {
             let why = relative.map_or("no path is given".into(), |path| format!("{} is not absolute", path.display()));
             return caller.answer(Err(ApiError::new(ErrorCode::Invalid, why)));
-        }
-        if self.storage.own_offers.len() >= limits::OFFERS_PER_DEVICE_MAX {
-            let why = format!("{} offers are open: withdraw one first", limits::OFFERS_PER_DEVICE_MAX);
-            return caller.answer(Err(ApiError::new(ErrorCode::Limit, why)));
         }
         if let Err(error) = self.stop_following(paths, &caller) {
             return caller.answer(Err(error));

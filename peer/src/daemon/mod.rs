@@ -185,6 +185,7 @@ enum LoopEvent {
         text: String,
         is_early: bool,
     },
+    Query(crate::api::queries::Query, tokio::sync::oneshot::Sender<Result<crate::api::queries::Answer, ApiError>>),
     /// A command's request about the store.
     StoreRequest(crate::local_client::StoreRequest, Caller),
     /// This device's network addresses changed.

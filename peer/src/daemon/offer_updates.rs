@@ -1,7 +1,7 @@
 //! Keeps this device's offers in step with their files: pauses one whose files are missing or changed, and resumes it
 //! when they are back. Only a followed offer gets a new version instead.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
@@ -10,7 +10,6 @@ use std::time::Duration;
 use rockpool_device::pool::Caller;
 use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{Command, EntryId, Input, ReadFailure, Root, Ticket, TransferCommand};
-use rockpool_proto::limits;
 use tokio::time::Instant;
 
 use super::pool_daemon::{PendingOffer, PoolDaemon};
@@ -19,6 +18,8 @@ use super::storage::OwnOffer;
 use super::{LoopEvent, offers};
 use crate::files::{HashProgress, Source};
 
+/// The number of newest offers whose files are watched. Older ones are checked at the start, and when a read fails.
+const WATCHED_OFFERS: usize = 32;
 /// The number of versions of an offer that may follow each other without a wait.
 const PROMPT_VERSIONS: u32 = 3;
 /// The first wait between versions. It doubles, so that a file that keeps changing does not flood the pool's log.
@@ -66,7 +67,11 @@ impl PoolDaemon {
             return;
         }
         let now = Instant::now();
-        let open = self.storage.own_offers.iter().filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
+        let mut roots = self.watched_roots();
+        roots.append(&mut self.storage.unchecked);
+        let ids = BTreeSet::from_iter(roots.iter().flat_map(|root| self.open.peer().open_offers_of(*root)));
+        let open = ids.iter().filter_map(|id| self.storage.own_offers.get_key_value(id));
+        let open = open.filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
         let (due, waiting): (Vec<_>, Vec<_>) = open.partition(|(_, own)| own.pace.allows(now));
         let due = due
             .into_iter()
@@ -102,12 +107,21 @@ impl PoolDaemon {
         }
     }
 
+    /// Returns the content of the newest offers, the followed ones, and those that somebody has failed to read.
+    fn watched_roots(&self) -> BTreeSet<Root> {
+        let own = &self.storage.own_offers;
+        let followed = self.open.followed_offers().filter_map(|id| own.get(&id));
+        let watched = own.values().rev().take(WATCHED_OFFERS).chain(followed);
+        watched.map(|own| own.root).chain(self.storage.unreadable.iter().copied()).collect()
+    }
+
     /// Reports a failed read to the state machine. For an own offer it is reported as temporary, since only the check
     /// can tell what became of the file.
     pub(super) fn on_read_failed(&mut self, root: Root, ticket: Ticket, mut failure: ReadFailure) {
         tracing::warn!(error = %failure, "cannot read an offered file");
         if self.storage.own_offers.values().any(|own| own.root == root) {
             failure = ReadFailure::Failed(failure.to_string());
+            self.storage.unreadable.insert(root);
             self.storage.is_check_due = true;
         }
         self.open.input(Input::RangeRead(ticket, Err(failure)));
@@ -122,6 +136,8 @@ impl PoolDaemon {
         // Offers of equal content are served together, from files that still have it.
         let intact = BTreeMap::from_iter(results.iter().filter(is_intact).map(|it| (own_offers[&it.id].root, it.id)));
         let outdated = Vec::from_iter(results.iter().filter(|it| !is_intact(it)).map(|it| it.id));
+        // People tidy up their disks, so an old offer pauses without a warning.
+        let watched = self.watched_roots();
         for CheckedOffer { id, checked, finding } in results {
             let Some(own) = self.storage.own_offers.get(&id) else { continue };
             let (root, pace) = (own.root, own.pace);
@@ -131,21 +147,18 @@ impl PoolDaemon {
                 Finding::Changed { changed, suspects, .. } if self.open.following(id).is_none() => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed = suspects);
                     let why = format!("{changed} changed");
-                    if intact.contains_key(&root)
+                    let is_news = intact.contains_key(&root)
                         || self
                             .open
                             .set_offer_paused(root, Some(why.clone()))
-                            .is_none_or(|before| !before.ends_with(" changed"))
-                    {
+                            .is_none_or(|before| !before.ends_with(" changed"));
+                    if is_news && watched.contains(&root) {
                         let how = self.open.peer().log().whisper_info(id).map_or("", |_| " as a whisper");
                         self.open.warn(format!(
                             "{why}, and the new content is not shared. To update {offer}, send it again{how}"
                         ));
                     }
                     continue;
-                }
-                Finding::Changed { .. } if self.storage.own_offers.len() >= limits::OFFERS_PER_DEVICE_MAX => {
-                    Finding::Unavailable("its files changed, and too many offers are open for a new version".into())
                 }
                 other => other,
             };
@@ -165,7 +178,7 @@ impl PoolDaemon {
                 Finding::Restamped(source) => self.update_source(id, source),
                 Finding::Unavailable(why) => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed.clear());
-                    if self.open.set_offer_paused(root, Some(why.clone())).is_none() {
+                    if self.open.set_offer_paused(root, Some(why.clone())).is_none() && watched.contains(&root) {
                         self.open
                             .warn(format!("{offer} is paused: {why}. It resumes by itself; to end it, withdraw it"));
                     }
@@ -233,6 +246,7 @@ impl PoolDaemon {
     }
 
     fn resume_offer(&mut self, root: Root, may_have_failed_reads: bool) {
+        self.storage.unreadable.remove(&root);
         if self.open.set_offer_paused(root, None).is_some() || may_have_failed_reads {
             self.open.submit(Command::Transfer(TransferCommand::Announce(root)), Caller::nobody());
         }

@@ -49,6 +49,8 @@ pub(super) struct PoolDaemon {
     pub(super) pending_offers: BTreeMap<CommandId, PendingOffer>,
     /// The downloads whose files are being made durable, each with the reads that wait until those can be served.
     pub(super) deferred_reads: BTreeMap<Root, Vec<(Ticket, ReadRange)>>,
+    /// Whether offers have ended since the last clean-up, which looks at all offers. Thousands may expire at once.
+    pub(super) have_offers_ended: bool,
     /// The channel on which I/O tasks and worker jobs send events to the loop.
     pub(super) loop_events: mpsc::Sender<LoopEvent>,
 }
@@ -118,6 +120,11 @@ impl PoolDaemon {
                 self.run_range_job(job);
             }
             let Some(work) = self.open.poll_work() else {
+                if std::mem::take(&mut self.have_offers_ended) {
+                    self.storage.remove_unused_spools();
+                    self.downloads.offers_changed(&self.open);
+                    continue;
+                }
                 if !self.open.take_has_new_offers() {
                     return None;
                 }
@@ -135,6 +142,9 @@ impl PoolDaemon {
                 Work::Reply(id, reply) => self.on_reply(id, reply),
                 Work::Download(id, update) => self.downloads.handle_update(&mut self.open, id, update),
                 Work::Withdrawn(id) => {
+                    if !self.have_offers_ended {
+                        self.storage.follow_replaced_offers(self.open.peer());
+                    }
                     if id.device == self.open.peer().device_id() {
                         if let Some(own) = self.storage.own_offers.get(&id) {
                             self.open.set_offer_paused(own.root, None);
@@ -142,7 +152,7 @@ impl PoolDaemon {
                         self.storage.on_offer_withdrawn(self.open.peer(), id);
                         self.open.end_retracted_followings();
                     }
-                    self.downloads.offers_changed(&self.open);
+                    self.have_offers_ended = true;
                 }
             }
         }
@@ -173,6 +183,7 @@ impl PoolDaemon {
                 self.downloads.add_note(root, text);
             }
             LoopEvent::JobDone(token, result) => self.on_job_done(token, result),
+            LoopEvent::Query(query, answer) => drop(answer.send(self.open.query(&query))),
             LoopEvent::StoreRequest(request, caller) => self.on_store_request(request, caller),
             LoopEvent::NetworkChanged => {
                 tracing::info!("the addresses of this device changed");

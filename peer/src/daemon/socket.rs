@@ -9,11 +9,12 @@ use std::time::Duration;
 
 use rockpool_os::local_socket::{Listener, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::LoopEvent;
 use crate::api::LINE_BYTES_MAX;
+use crate::local_client::{Line, Outcome};
 use rockpool_device::pool::Call;
 use rockpool_device::pool::lines::{self, ParsedLine};
 
@@ -68,8 +69,14 @@ impl LocalSocket {
 async fn serve_connection(stream: Stream, queues: Queues, mut stop: watch::Receiver<bool>) {
     let (read, mut write) = stream.into_split();
     let (mut asking, mut answers) = lines::connection();
+    let (query_lines, mut query_answers) = mpsc::channel::<String>(1);
     let writer = async move {
-        while let Some(line) = answers.next().await {
+        loop {
+            let line = tokio::select! {
+                Some(line) = answers.next() => line,
+                Some(line) = query_answers.recv() => line,
+                else => return,
+            };
             if write.write_all((line + "\n").as_bytes()).await.is_err() {
                 return;
             }
@@ -96,6 +103,14 @@ async fn serve_connection(stream: Stream, queues: Queues, mut stop: watch::Recei
                     }
                 }
                 ParsedLine::Abort => {}
+                ParsedLine::Other { id, .. } if let Ok(query) = serde_json::from_slice(&line) => {
+                    let (sender, answer) = oneshot::channel();
+                    let _ = queues.loop_events.send(LoopEvent::Query(query, sender)).await;
+                    let Ok(answer) = answer.await else { return };
+                    let line = Line { id, content: answer.map_or_else(Outcome::Error, Outcome::Ok) };
+                    let _ =
+                        query_lines.send(serde_json::to_string(&line).expect("answers have only string keys")).await;
+                }
                 ParsedLine::Other { caller, refusal, .. } => match serde_json::from_slice(&line) {
                     Ok(request) => {
                         if queues.loop_events.send(LoopEvent::StoreRequest(request, caller)).await.is_err() {

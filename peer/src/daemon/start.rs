@@ -76,6 +76,8 @@ pub(super) fn open(
             workers,
             settle_time,
             sources,
+            unchecked: own_offers.values().map(|own| own.root).collect(),
+            unreadable: Default::default(),
             own_offers,
             downloads: HashMap::new(),
             check: None,
@@ -86,6 +88,7 @@ pub(super) fn open(
         },
         downloads,
         pending_offers: BTreeMap::new(),
+        have_offers_ended: false,
         deferred_reads: BTreeMap::new(),
         loop_events,
     };
@@ -95,6 +98,7 @@ pub(super) fn open(
         daemon.open.warn(format!("the pool's files are not mirrored: {error}"));
     }
     daemon.load_mirror_manifests();
+    daemon.downloads.serve_whispered(&mut daemon.open, |root| daemon.storage.sources.contains(root));
     served.iter().for_each(|(root, source)| daemon.share_file_times(*root, source));
     daemon.downloads.resume(&daemon.open);
     if is_store_lost {
@@ -168,7 +172,7 @@ pub(super) fn load(
     let downloads = store.managed_downloads(pool).map_err(store_error)?;
     for (root, record) in &downloads {
         // Files of the right size are seeded. If their content has changed, the first read of it ends the seeding.
-        if let Some(manifest) = record.seedable()
+        if let Some(manifest) = record.whole_copy()
             && let Some(source) = offers::restore_source(manifest, &decode_locations(&record.placement))
             && offers::all_files_match(&source, |then, now| then.size_bytes == now.size_bytes)
         {
@@ -177,7 +181,7 @@ pub(super) fn load(
                 sources.share(*root, source.clone());
                 served.push((*root, source));
             }
-            restored.seeds.push(manifest.clone());
+            restored.seeds.extend(record.seedable().cloned());
         }
     }
     let downloads = Downloads::new(downloads)

@@ -15,6 +15,7 @@ use super::LoopEvent;
 use super::pool_daemon::{Output, PoolDaemon, TICK_INTERVAL};
 use super::start::{self, Surroundings};
 use crate::api::ApiError;
+use crate::api::queries::{Answer, Query};
 use crate::files::Workers;
 use crate::home::HomeFolder;
 use crate::store::WriteOutcome;
@@ -68,6 +69,10 @@ impl SteppedDaemon {
 
     pub fn call(&mut self, call: Call) {
         self.daemon.on_call(call);
+    }
+
+    pub fn query(&self, query: &Query) -> Result<Answer, ApiError> {
+        self.daemon.open.query(query)
     }
 
     /// Does all the work that is due.

@@ -1,6 +1,6 @@
 //! The open pool's on-disk state and its worker threads.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,6 +48,9 @@ pub(super) struct Storage {
     pub(super) downloads: HashMap<Root, Arc<Download>>,
     pub(super) check: Option<RunningCheck>,
     pub(super) is_check_due: bool,
+    /// The offered content whose files were not checked since the start, and that which could not be read.
+    pub(super) unchecked: BTreeSet<Root>,
+    pub(super) unreadable: BTreeSet<Root>,
     /// How long a changed file must stay the same before it is hashed.
     pub(super) settle_time: Duration,
     pub(super) spools: PathBuf,
@@ -100,7 +103,6 @@ impl Storage {
     }
 
     pub(super) fn on_offer_withdrawn(&mut self, peer: &Peer, id: EntryId) {
-        self.follow_replaced_offers(peer);
         // After a rollback, an offer that waits for its new id may share the old one with an offer of other content.
         if self.own_offers.get(&id).zip(peer.log().offer(id)).is_some_and(|(own, it)| own.root != it.manifest_root) {
             return;
@@ -114,7 +116,6 @@ impl Storage {
                 tracing::warn!(%error, "cannot delete a withdrawn offer's record");
             }
         });
-        self.remove_unused_spools();
     }
 
     /// Removes the temporary copies (spools) of drag-and-dropped files that no offer uses.

@@ -74,9 +74,8 @@ impl Spool {
     /// Removes the folders in `spools` that are unlocked and contain none of the `offered` files.
     pub fn sweep(spools: &Path, offered: &[PathBuf]) {
         let (Ok(all), Ok(entries)) = (rockpool_os::folder::lock(spools), fs::read_dir(spools)) else { return };
-        let is_garbage = |spool: &PathBuf| {
-            !offered.iter().any(|file| file.starts_with(spool)) && rockpool_os::folder::is_unused(spool)
-        };
+        let in_use = std::collections::HashSet::<&Path>::from_iter(offered.iter().flat_map(|file| file.ancestors()));
+        let is_garbage = |spool: &PathBuf| !in_use.contains(spool.as_path()) && rockpool_os::folder::is_unused(spool);
         let garbage: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(is_garbage).collect();
         drop(all);
         garbage.iter().for_each(|spool| remove_spool(spool));

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::relay;
 use crate::api::ApiError;
+use crate::api::queries::{Answer, Query};
 use crate::client::{self, Cluster, cluster_of};
 use crate::daemon::{Daemon, DaemonOptions};
 use crate::home::{Home, HomeFolder};
@@ -123,6 +124,10 @@ impl Host for PageHost {
 
     async fn open(&self, pool: PoolId, name: &str) -> Result<(), ApiError> {
         self.device.open_pool(pool, name, None).await
+    }
+
+    async fn query(&self, query: Query) -> Result<Answer, ApiError> {
+        local_client::LocalClient::connect(&self.device.home).await?.query(&query).await
     }
 
     async fn call(&self, call: Call) {

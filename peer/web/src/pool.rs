@@ -2,6 +2,7 @@
 
 use prost::Message as _;
 use rockpool_device::api::ApiError;
+use rockpool_device::api::queries::{Answer, Query};
 use rockpool_device::client::Cluster;
 use rockpool_device::pool::{Call, OpenOptions, OpenPool, Work, connect_to_cluster};
 use rockpool_peer_core::downloads::ManagerInput;
@@ -21,6 +22,7 @@ const MEMBERS_TABLE: &str = "members";
 /// An event for the pool's event loop.
 pub(crate) enum LoopEvent {
     Call(Call),
+    Query(Query, oneshot::Sender<Result<Answer, ApiError>>),
     Link(u32, LinkEvent),
     Persisted(Result<u64, ApiError>),
     /// A request from the page for an offer's locally available files.
@@ -65,6 +67,7 @@ pub(crate) async fn start(
     let mut open = OpenPool::new(opening, |me| Ok(connect_to_cluster(cluster, pool, me, None)))?;
     open.enable_extra_connections();
     files.forget_ended_offers(&open);
+    files.serve_whispered(&mut open);
     files.downloads.resume(&open);
     let (loop_events, inbox) = mpsc::unbounded_channel();
     let pool = TabPool { open, links: Links::new(browser.clone()), records, files, loop_events: loop_events.clone() };
@@ -118,6 +121,7 @@ impl TabPool {
 
     fn on_event(&mut self, event: LoopEvent) {
         match event {
+            LoopEvent::Query(query, answer) => drop(answer.send(self.open.query(&query))),
             LoopEvent::Call(call) => {
                 if let Some((request, caller)) = self.open.handle_call(call, self.files.downloads.manager().running()) {
                     self.files.on_call(&self.open, request, caller);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use js_sys::{Array, Date};
+use rockpool_device::api::queries::{Answer, Query};
 use rockpool_device::api::{ApiError, ErrorCode, Request};
 use rockpool_device::client::{Cluster, ServerAddress};
 use rockpool_device::home::{Home, Server};
@@ -165,6 +166,12 @@ impl Host for TabHost {
 
     async fn call(&self, call: Call) {
         self.send_event(LoopEvent::Call(call));
+    }
+
+    async fn query(&self, query: Query) -> Result<Answer, ApiError> {
+        let (sender, answer) = oneshot::channel();
+        self.send_event(LoopEvent::Query(query, sender));
+        answer.await.map_err(|_| ApiError::new(ErrorCode::Unavailable, "no pool is open"))?
     }
 
     /// Returns the cluster's ICE servers, round-trip time and clock offset, for `host/doctor.ts` to test and evaluate.

@@ -124,7 +124,8 @@ const ACTS: &[(Act, usize)] = &[
 const BASIC_ACTS: [Act; 3] = [Act::Talk(Talk::Say), Act::Life(Life::Visit), Act::Life(Life::DaysPass)];
 
 /// Features that share state. Most histories draw the acts of one group more often, in any order.
-const THEMES: [&str; 7] = [
+const THEMES: [&str; 8] = [
+    "Whisper SendWhisper Reply Read Block ReplaceDevice LoseStore Mailbox",
     "ReplaceDevice Outage DaysPass Say BackUp",
     "DeleteAccount Suspend Outage DaysPass Say",
     "Leave Rejoin WrongClock Say",

@@ -23,6 +23,7 @@ pub(crate) struct Model {
 #[derive(Default)]
 pub(crate) struct Account {
     pub(crate) slots: [Option<Device>; SLOTS],
+    pub(crate) has_blocked: bool,
     pub(crate) has_left: bool,
     /// Whether a device has signed this person's removal, which the cluster may not know yet.
     pub(crate) is_being_removed: bool,

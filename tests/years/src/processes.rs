@@ -8,6 +8,7 @@ use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result};
+use rockpool_device::api::queries::{Answer, Query};
 use rockpool_device::api::{ApiError, Reply, ReplyBody, ReplyLine};
 use rockpool_e2e::process::binary;
 use rockpool_e2e::{Node, OpenPool};
@@ -151,6 +152,15 @@ impl World for Processes {
         let is_open = self.is_open(device);
         let Some(mut pool) = self.pools.remove(&device).filter(|_| is_open) else { return Ok(()) };
         if crashes { pool.process.kill9() } else { pool.process.terminate(REQUEST_TIMEOUT).map(drop) }
+    }
+
+    fn query(&mut self, device: Device, query: &Query) -> Result<Answer> {
+        let mut socket = UnixStream::connect(HomeFolder::open(Some(&self.device(device).home))?.socket_path())?;
+        socket.set_read_timeout(Some(REQUEST_TIMEOUT))?;
+        socket.write_all(format!("{}\n", serde_json::to_string(query)?).as_bytes())?;
+        let mut line = String::new();
+        BufReader::new(socket).read_line(&mut line)?;
+        Ok(serde_json::from_value(serde_json::from_str::<Value>(&line)?["ok"].take())?)
     }
 
     fn request(&mut self, device: Device, request: &Value) -> Result<Option<Result<Reply, ApiError>>> {

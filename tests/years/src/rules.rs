@@ -1,10 +1,11 @@
-//! The five rules.
+//! The rules.
 //!
 //! 1. What a member has received stays, until a person retracts or deletes it or a chosen retention ends.
 //! 2. Nobody can read bytes that no person sent to them.
 //! 3. The program never destroys a user's file or a last copy on its own inference.
 //! 4. What a mark or a status claims is true.
 //! 5. When devices meet, they converge, and no job stays stuck without saying so.
+//! 6. A person's devices converge: on whispers, read positions and settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -173,7 +174,10 @@ impl Model {
             for name in message.marks.delivery.iter().flat_map(|it| &it.delivered_to) {
                 let mut theirs = self.devices.iter().enumerate().filter(|(_, it)| NAMES[it.person] == name);
                 let may_have_it = theirs.any(|(other, it)| {
-                    post.shown_to.contains(&it.person) || it.has_unseen_posts || self.may_have_expired(other, post)
+                    post.shown_to.contains(&it.person)
+                        || it.has_unseen_posts
+                        || self.people[it.person].has_blocked
+                        || self.may_have_expired(other, post)
                 });
                 ensure!(may_have_it || post.is_ended, "rule 4: d{device} claims that {name} has message {number}");
             }
@@ -231,12 +235,14 @@ impl Model {
         // Only its author can merge a forked chain. If that is gone, devices keep their branches and warn.
         let may_be_forked = |device: &Device| self.devices[*device].was_rolled_back && !sights.contains_key(device);
 
-        for (number, post) in self.posts.iter().enumerate().filter(|(_, post)| post.to.is_none()) {
+        for (number, post) in self.posts.iter().enumerate() {
             if post.touched_by.iter().any(may_be_forked) || sights.keys().any(|it| self.may_have_expired(*it, post)) {
                 continue;
             }
             let mut views = BTreeMap::<String, Vec<Device>>::new();
-            for (device, sight) in sights {
+            let is_reader =
+                |it: &Device| post.to.is_none_or(|to| [to, self.author(post)].contains(&self.devices[*it].person));
+            for (device, sight) in sights.iter().filter(|(device, _)| is_reader(device)) {
                 let copies = Vec::from_iter(sight.messages.iter().filter(|it| post_of(it) == Some(number)));
                 ensure!(copies.len() <= 1, "rule 5: d{device} shows message {number} twice");
                 let is_undone = post.files.is_none() && !post.is_rightly_ended && !self.may_misdate();
@@ -248,7 +254,9 @@ impl Model {
                     (None, Some(it)) => format!("{} by {} {:?}", it.text, it.from.author, it.marks.reactions),
                     // A whisper of the same files stands in for the offer.
                     (Some(files), _)
-                        if self.offers().all(|(_, it, other)| it.to.is_none() || other.tree != files.tree) =>
+                        if self
+                            .offers()
+                            .all(|(at, it, other)| at == number || it.to.is_none() || other.tree != files.tree) =>
                     {
                         sight.offers.iter().any(|it| Some(&it.id) == files.id.as_ref()).to_string()
                     }
@@ -256,7 +264,8 @@ impl Model {
                 };
                 views.entry(view).or_default().push(*device);
             }
-            ensure!(views.len() <= 1, "rule 5: the devices disagree on post {number}: {views:?}");
+            let rule = if post.to.is_some() { 6 } else { 5 };
+            ensure!(views.len() <= 1, "rule {rule}: the devices disagree on post {number}: {views:?}");
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Result;
+use rockpool_device::api::queries::{Answer, Query};
 use rockpool_device::api::{ApiError, Reply};
 use serde_json::Value;
 
@@ -78,6 +79,8 @@ pub(crate) trait World {
     fn close(&mut self, device: Device, crashes: bool) -> Result<()>;
     /// Makes a request of the local API. `None` means that no answer came, and it may yet take effect.
     fn request(&mut self, device: Device, request: &Value) -> Result<Option<Result<Reply, ApiError>>>;
+    /// Makes a query of the local API.
+    fn query(&mut self, device: Device, query: &Query) -> Result<Answer>;
 
     fn back_up(&mut self, device: Device) -> Result<()>;
     /// Replaces a closed device's home with its last backup.

@@ -123,6 +123,9 @@ pub enum TransferCommand {
     /// Let the next download of this content begin without a seeder.
     #[doc(hidden)]
     ProvideManifest(std::sync::Arc<Manifest>),
+    /// Serve a finished download of this whisper to its other readers.
+    #[doc(hidden)]
+    ServeWhispered(crate::EntryId, std::sync::Arc<Manifest>),
     /// Set the modification times of served content: nanoseconds since 1970 UTC for each manifest item, 0 if unknown.
     SetFileTimes(Root, Vec<i64>),
     /// Announce served content again after its files were unreadable, so that waiting devices retry at once.

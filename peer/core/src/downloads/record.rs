@@ -45,9 +45,13 @@ impl DownloadRecord {
 
     /// Returns the manifest of a download that may be seeded to the whole pool, if its files are still unchanged.
     pub fn seedable(&self) -> Option<&Arc<Manifest>> {
-        self.manifest
-            .as_ref()
-            .filter(|_| self.state == RecordState::Finished && !self.whispered && self.options.only.is_empty())
+        self.whole_copy().filter(|_| !self.whispered)
+    }
+
+    /// Returns the manifest of a finished download that has left no file out.
+    #[doc(hidden)]
+    pub fn whole_copy(&self) -> Option<&Arc<Manifest>> {
+        self.manifest.as_ref().filter(|_| self.state == RecordState::Finished && self.options.only.is_empty())
     }
 
     /// Returns the download's total size.

@@ -54,7 +54,7 @@ impl Offer {
     /// Describes the offer in entry `id` of a peer's log.
     pub fn new(peer: &Peer, id: EntryId, offer: &FileOffer) -> Offer {
         let root = offer.manifest_root;
-        let is_own = peer.offers().iter().any(|(id, it)| peer.serves_offer(*id) && it.manifest_root == root);
+        let is_own = peer.open_offers_of(root).any(|id| peer.serves_offer(id));
         let whispered = peer.log().whisper_info(id).is_some();
         Offer { id, root, name: offer.name.clone(), size_bytes: offer.size_bytes, whispered, is_own }
     }

@@ -235,7 +235,7 @@ impl Body {
 /// The recipient of a whisper. The author's own devices can read it too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipient {
-    /// Every device that this account has in the pool when the whisper is written.
+    /// Every device that this account has in the pool, now or later.
     Person(AccountId),
     /// The whisper is addressed to this one device.
     Device(DeviceId),

@@ -15,12 +15,14 @@
 mod amendment;
 mod body;
 pub(crate) mod clock;
+pub(crate) mod envelope;
 mod error;
+pub(crate) mod handover;
 mod id;
 mod preview;
 mod replaced;
 mod stroke;
-mod whisper;
+pub(crate) mod whisper;
 
 use std::fmt;
 
@@ -150,6 +152,8 @@ pub struct StoredEntry {
     pub(crate) replaces: Vec<Replaced>,
     /// The hash of the entry that the body refers to, if the body is readable and has it.
     pub(crate) target_hash: Option<EntryHash>,
+    /// The envelope, if the entry is a handover. It is empty while the body is missing or encrypted.
+    pub(crate) handover: Option<Bytes>,
     hash: EntryHash,
     header_bytes: Bytes,
     signature: [u8; SIGNATURE_BYTES],
@@ -178,7 +182,7 @@ impl StoredEntry {
         mut header: Header,
         mut body: Body,
         key: Option<&Key>,
-        Lineage { follows_format_1, replaces, target_hash }: Lineage,
+        Lineage { follows_format_1, replaces, target_hash, handover }: Lineage,
     ) -> StoredEntry {
         let format = if follows_format_1 { Format::FirstOfTwo } else { Format::Two };
         if follows_format_1 {
@@ -192,7 +196,7 @@ impl StoredEntry {
             _ => {}
         }
         let salt = salt(keys, pool, counter, header.time);
-        let message = [&body.encode()[..], &TargetField::write(target_hash)].concat();
+        let message = [handover.as_deref().unwrap_or(&body.encode()), &TargetField::write(target_hash)].concat();
         let body_bytes = match key.filter(|_| !kind.is_control_entry()) {
             Some(key) => {
                 // A store restored from a backup may reuse a counter and a time, so the nonce also depends on the
@@ -214,7 +218,7 @@ impl StoredEntry {
             clock_ms: header.time.ms,
             clock_counter: header.time.counter,
             wall_ms: header.wall_ms,
-            kind: kind.to_wire().into(),
+            kind: if handover.is_some() { handover::ENTRY_KIND } else { kind.to_wire().into() },
             body_hash: Bytes::copy_from_slice(&body_hash(&body_bytes)),
             first_kept: header.first_kept,
             audience: header.audience.to_wire(),
@@ -230,7 +234,20 @@ impl StoredEntry {
         let signature = keys.sign(SigningContext::LogEntry, &[&header_bytes]);
         let hash = hash_of(&header_bytes);
         let body_bytes = body_bytes.into();
-        StoredEntry { id, header, kind, body, format, replaces, target_hash, hash, header_bytes, signature, body_bytes }
+        StoredEntry {
+            id,
+            header,
+            kind,
+            body,
+            format,
+            replaces,
+            target_hash,
+            handover,
+            hash,
+            header_bytes,
+            signature,
+            body_bytes,
+        }
     }
 
     /// Decodes an entry of `pool`, without checking its signature.
@@ -307,6 +324,7 @@ impl StoredEntry {
             format,
             replaces,
             target_hash: entry.body.get(SALT_BYTES..).filter(|_| !is_sealed).and_then(|it| TargetField::read(kind, it)),
+            handover: (header.kind == handover::ENTRY_KIND).then(Bytes::new),
             hash: hash_of(&entry.header),
             header_bytes: entry.header,
             signature,
@@ -318,6 +336,7 @@ impl StoredEntry {
     pub(crate) fn unseal(&mut self, key: &Key) {
         let message = key.open(&seal_context(self.id), &self.body_bytes);
         self.target_hash = message.as_ref().and_then(|message| TargetField::read(self.kind, message));
+        self.handover = self.handover.take().map(|_| message.clone().unwrap_or_default().into());
         self.body = match message {
             Some(message) => Body::decode(self.kind, message.into()),
             None => Body::Unfit("the key of its epoch doesn't open it"),
@@ -371,7 +390,8 @@ impl StoredEntry {
     /// Returns a copy without the body. The signed bytes of a format-1 entry still contain it.
     #[must_use]
     pub fn without_body(&self) -> StoredEntry {
-        StoredEntry { body: Body::Dropped, body_bytes: Bytes::new(), target_hash: None, ..self.clone() }
+        let handover = self.handover.as_ref().map(|_| Bytes::new());
+        StoredEntry { body: Body::Dropped, body_bytes: Bytes::new(), target_hash: None, handover, ..self.clone() }
     }
 
     /// Returns whether the body is, or may be, user content. Of file offers, only those without a preview are not.

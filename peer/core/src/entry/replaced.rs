@@ -38,6 +38,8 @@ pub(crate) struct Lineage {
     pub(crate) replaces: Vec<Replaced>,
     /// The hash of the entry that it retracts, edits or reacts to.
     pub(crate) target_hash: Option<EntryHash>,
+    /// The envelope with which it hands over keys, in place of a body.
+    pub(crate) handover: Option<bytes::Bytes>,
 }
 
 /// The field that follows a retraction, edit or reaction in the same bytes. Earlier releases skip it.

@@ -1,67 +1,112 @@
-//! Whisper encryption: an envelope that every device stores and forwards, but only the recipients can decrypt.
+//! A whisper in its envelope, and the keys with which a reader lets a later device read it.
 //!
-//! ```text
-//!   one-time public key | check of the content key | slots: tag, wrapped content key | encrypted and padded content
-//! ```
-//!
-//! The envelope does not name its recipients. A device finds its slot by a tag that only it and the author can compute,
-//! so a whisper for others costs it one key exchange. Dummy slots hide the number of recipients. Tags, wrapped keys and
-//! content are bound to pool, author and counter, so an envelope copied into another entry cannot be decrypted.
+//! One device's whispers to the same devices form a *thread*. Their content keys derive from one thread key, which each
+//! of them carries, so years of whispers are handed over with a few keys.
 
 use bytes::Bytes;
 use prost::Message as _;
-use rockpool_proto::PoolId;
-use rockpool_proto::limits::{WHISPER_BYTES_MIN, WHISPER_SLOTS_MIN};
-use rockpool_proto::peer::v1 as wire;
+use rockpool_proto::internal::peer::v1 as wire;
+use rockpool_proto::limits::WHISPER_BYTES_MIN;
+use rockpool_proto::{DeviceId, PoolId};
 use rockpool_seal::{ExchangeSecret, Key};
 
+use super::envelope::{Envelope, Readers, TAG_BYTES, associated_data, readers_from_wire, readers_to_wire};
 use super::{Body, EntryId, Kind, Recipient, Whisper};
 use crate::common::rng::Rng;
 
-/// The byte that marks the end of a whisper's plaintext. Zero padding follows.
-const PADDING_MARK: u8 = 0x80;
-/// The length of the tag at the start of each slot.
-const TAG_BYTES: usize = 8;
+/// The next size would not fit an entry.
+const PADDED_BYTES_MAX: usize = 32 << 10;
+
+/// Names a [`WhisperKey`] by its author and its check value.
+pub(crate) type WhisperKeyId = (DeviceId, [u8; 32]);
+
+/// The key of a thread, or of a single whisper of a release that had no threads.
+#[derive(Clone, Debug)]
+pub(crate) struct WhisperKey {
+    pub(crate) author: DeviceId,
+    pub(crate) key: Key,
+    pub(crate) is_thread_key: bool,
+}
+
+impl WhisperKey {
+    pub(crate) fn id(&self) -> WhisperKeyId {
+        (self.author, self.key.check())
+    }
+
+    pub(crate) fn to_wire(&self) -> wire::WhisperKey {
+        wire::WhisperKey {
+            author_device_id: self.author.0.to_vec().into(),
+            key: self.key.as_bytes().to_vec().into(),
+            is_thread_key: self.is_thread_key,
+        }
+    }
+
+    pub(crate) fn from_wire(key: &wire::WhisperKey) -> Option<WhisperKey> {
+        Some(WhisperKey {
+            author: key.author_device_id.as_ref().try_into().ok()?,
+            key: Key::new(key.key.as_ref().try_into().ok()?),
+            is_thread_key: key.is_thread_key,
+        })
+    }
+}
+
+pub(crate) struct OpenedWhisper {
+    pub(crate) whisper: Whisper,
+    pub(crate) key: WhisperKey,
+    /// The devices that have slots; empty if the whisper does not say.
+    pub(crate) readers: Vec<DeviceId>,
+}
+
+impl OpenedWhisper {
+    pub(crate) fn new(author: DeviceId, envelope: &Envelope, content_key: Key) -> Option<OpenedWhisper> {
+        let whisper: wire::Whisper = envelope.open(&content_key)?;
+        let to = match whisper.to? {
+            wire::whisper::To::AccountId(id) => Recipient::Person(id.as_ref().try_into().ok()?),
+            wire::whisper::To::DeviceId(id) => Recipient::Device(id.as_ref().try_into().ok()?),
+        };
+        let said = Box::new(Body::decode(Kind::from_wire(whisper.kind), whisper.message));
+        let thread_key = whisper.thread_key.as_ref().try_into().ok().map(Key::new);
+        let thread_key = thread_key.filter(|key| envelope.key_in_thread(key).is_some());
+        matches!(*said, Body::Text(_) | Body::FileOffer(_) | Body::Edit(_) | Body::Reaction(_)).then(|| OpenedWhisper {
+            whisper: Whisper { to, said },
+            key: WhisperKey { author, is_thread_key: thread_key.is_some(), key: thread_key.unwrap_or(content_key) },
+            readers: readers_from_wire(&whisper.reader_device_ids),
+        })
+    }
+}
 
 impl Whisper {
-    /// Encrypts the whisper, for the entry `id`, to the owners of the exchange keys in `readers`.
-    pub(crate) fn encrypt_for_readers(&self, pool: PoolId, id: EntryId, readers: &[[u8; 32]], rng: &mut Rng) -> Bytes {
-        let context = associated_data(pool, id);
-        let (key, once) = (Key::new(rng.random_bytes()), ExchangeSecret::new(rng.random_bytes()));
-        let mut readers = readers.to_vec();
-        let count = readers.len().max(WHISPER_SLOTS_MIN).next_power_of_two();
-        readers.resize_with(count, || ExchangeSecret::new(rng.random_bytes()).public());
-        let slot = |reader| {
-            let wrapped = key.wrap(reader, &context, &rng.random_bytes())?;
-            Some(Bytes::from([&once.shared_tag(reader, &context)[..], &wrapped].concat()))
+    /// Encrypts the whisper for the entry `id`.
+    pub(crate) fn encrypt(
+        &self,
+        pool: PoolId,
+        id: EntryId,
+        thread_key: &Key,
+        readers: &Readers,
+        rng: &mut Rng,
+    ) -> Bytes {
+        let mut whisper = wire::Whisper {
+            thread_key: thread_key.as_bytes().to_vec().into(),
+            reader_device_ids: readers_to_wire(readers),
+            ..self.to_wire()
         };
-        let mut slots: Vec<Bytes> = readers.iter().filter_map(slot).collect();
-        slots.sort();
+        if whisper.encoded_len() >= PADDED_BYTES_MAX {
+            whisper.reader_device_ids.clear();
+        }
+        Envelope::seal(&associated_data(pool, id), whisper.encode_to_vec(), WHISPER_BYTES_MIN, thread_key, readers, rng)
+    }
 
-        let mut content = self.encode();
-        content.push(PADDING_MARK);
-        content.resize(content.len().max(WHISPER_BYTES_MIN).next_power_of_two(), 0);
-        let envelope = wire::Envelope {
-            public_key: once.public().to_vec().into(),
-            key_check: key.check().to_vec().into(),
-            slots,
-            sealed: key.seal(rng.random_bytes(), &context, &content).into(),
-        };
-        envelope.encode_to_vec().into()
+    /// Encrypts the whisper as the releases without threads did.
+    #[cfg(test)]
+    pub(crate) fn encrypt_without_thread(&self, pool: PoolId, id: EntryId, readers: &Readers, rng: &mut Rng) -> Bytes {
+        let (content, key) = (self.to_wire().encode_to_vec(), Key::new(rng.random_bytes()));
+        Envelope::seal(&associated_data(pool, id), content, WHISPER_BYTES_MIN, &key, readers, rng)
     }
 
     /// Decrypts the envelope of the entry `id`, if it was encrypted for that entry and this device.
     pub fn open(pool: PoolId, id: EntryId, secret: &ExchangeSecret, envelope: &Bytes) -> Option<Whisper> {
-        let context = associated_data(pool, id);
-        let envelope = wire::Envelope::decode(envelope.clone()).ok()?;
-        let tag = secret.shared_tag(envelope.public_key.as_ref().try_into().ok()?, &context);
-        let wrapped = envelope.slots.iter().find_map(|slot| slot.strip_prefix(&tag))?;
-        // Key commitment: without this check an author could make two devices decrypt different messages.
-        let key = secret.unwrap_key(&context, wrapped.try_into().ok()?);
-        let key = key.filter(|key| envelope.key_check == key.check()[..])?;
-        let content = key.open(&context, &envelope.sealed)?;
-        let end = content.iter().rposition(|byte| *byte != 0).filter(|end| content[*end] == PADDING_MARK)?;
-        Whisper::decode(&content[..end])
+        let envelope = Envelope::decode(pool, id, envelope)?;
+        Some(OpenedWhisper::new(id.device, &envelope, envelope.key_in_slot(secret)?)?.whisper)
     }
 
     /// Returns an envelope's public key and the tags of its slots. They reveal the number of slots, as its size does.
@@ -79,29 +124,14 @@ impl Whisper {
         })
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn to_wire(&self) -> wire::Whisper {
         let to = match self.to {
             Recipient::Person(account) => wire::whisper::To::AccountId(account.0.to_vec().into()),
             Recipient::Device(device) => wire::whisper::To::DeviceId(device.0.to_vec().into()),
         };
         let kind = self.said.kind().unwrap_or(Kind::Later).to_wire().into();
-        wire::Whisper { to: Some(to), kind, message: self.said.encode().into() }.encode_to_vec()
+        wire::Whisper { to: Some(to), kind, message: self.said.encode().into(), ..wire::Whisper::default() }
     }
-
-    fn decode(content: &[u8]) -> Option<Whisper> {
-        let whisper = wire::Whisper::decode(content).ok()?;
-        let to = match whisper.to? {
-            wire::whisper::To::AccountId(id) => Recipient::Person(id.as_ref().try_into().ok()?),
-            wire::whisper::To::DeviceId(id) => Recipient::Device(id.as_ref().try_into().ok()?),
-        };
-        let said = Box::new(Body::decode(Kind::from_wire(whisper.kind), whisper.message));
-        let is_fit = matches!(*said, Body::Text(_) | Body::FileOffer(_) | Body::Edit(_) | Body::Reaction(_));
-        is_fit.then_some(Whisper { to, said })
-    }
-}
-
-fn associated_data(pool: PoolId, id: EntryId) -> Vec<u8> {
-    [b"rockpool 2026 whisper v1".as_slice(), &pool.0, &id.device.0, &id.counter.to_be_bytes()].concat()
 }
 
 #[cfg(test)]
@@ -121,8 +151,9 @@ mod tests {
 
     fn encrypted_whisper(said: Body, devices: u8) -> (Whisper, Bytes) {
         let whisper = Whisper { to: Recipient::Person(AccountId([3; 16])), said: Box::new(said) };
-        let readers: Vec<_> = (1..=devices).map(|number| secret(number).public()).collect();
-        let envelope = whisper.encrypt_for_readers(POOL, ID, &readers, &mut Seed::new([9; 32]).derive_rng("test"));
+        let readers = (1..=devices).map(|number| (DeviceId([number; 16]), secret(number).public())).collect();
+        let envelope =
+            whisper.encrypt(POOL, ID, &Key::new([8; 32]), &readers, &mut Seed::new([9; 32]).derive_rng("test"));
         (whisper, envelope)
     }
 
@@ -149,7 +180,7 @@ mod tests {
             FileOffer { manifest_root, manifest_bytes: 9, name, size_bytes: 1 << 40, file_count: 3, preview: None };
         let size = |said, devices| encrypted_whisper(said, devices).1.len();
         let smallest = size(Body::Text("a".into()), 1);
-        assert_eq!([size(Body::Text("a".repeat(900).into()), 8), size(Body::FileOffer(files), 3)], [smallest; 2]);
+        assert_eq!([size(Body::Text("a".repeat(800).into()), 8), size(Body::FileOffer(files), 3)], [smallest; 2]);
 
         let tagged = vec![AccountId([1; 16]); limits::MESSAGE_TAGS_MAX];
         let longest = Text { tagged, ..Text::from("🐚".repeat(limits::MESSAGE_TEXT_CHARS_MAX)) };

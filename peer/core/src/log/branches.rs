@@ -260,7 +260,7 @@ impl MessageLog {
         let inherited = original.replaces.iter().copied().filter(|it| !chain.contains(it.counter, it.hash));
         let replaces = [replaced].into_iter().chain(inherited).take(ENTRIES_REPLACED_MAX).collect();
         let target_hash = original.target_hash.filter(|_| body != Body::Later);
-        let lineage = Lineage { follows_format_1: chain.ends_in_format_1(), replaces, target_hash };
+        let lineage = Lineage { follows_format_1: chain.ends_in_format_1(), replaces, target_hash, handover: None };
         let key = self.keys.get_key_value(&Epoch(original.header.group_epoch)).or(self.keys.last_key_value());
         let header = Header {
             previous: Some(chain.last().map_or(EntryHash([0; 32]), |last| last.hash)),

@@ -13,6 +13,8 @@ use rockpool_text::caseless;
 
 use super::conversation_index::WhisperInfo;
 use super::{Ignore, MessageLog};
+use crate::entry::envelope::Envelope;
+use crate::entry::whisper::OpenedWhisper;
 use crate::entry::{Body, EntryId, Kind, OfferPreview, Reaction, Recipient, StoredEntry, Text, Whisper};
 use crate::roster::Directory;
 
@@ -42,6 +44,12 @@ impl MessageLog {
     /// Indexes the stored whispers and amendments after a restart. `secret` decrypts whispers from now on.
     pub(crate) fn restore_conversation(&mut self, directory: &Directory, secret: Option<ExchangeSecret>) {
         self.conversation.secret = secret;
+        self.conversation.keys.load(&*self.disk.view());
+        for id in Vec::from_iter(self.in_order().filter(|id| self.kind(*id) == Some(Kind::Later))) {
+            if let Some(entry) = self.entry(id) {
+                self.index_handover(directory, &entry);
+            }
+        }
         let matters = |id: &EntryId| matches!(self.kind(*id), Some(Kind::Whisper | Kind::Edit | Kind::Reaction));
         for id in self.in_order().filter(matters).collect::<Vec<_>>() {
             if let Some(entry) = self.entry(id) {
@@ -60,7 +68,15 @@ impl MessageLog {
     pub(crate) fn index_conversation(&mut self, directory: &Directory, entry: &StoredEntry) -> Option<Body> {
         let id = entry.id;
         self.chains.get(&id.device)?.summary_at(id.counter).filter(|known| known.has_body)?;
-        let (said, to) = self.plaintext(directory, entry)?;
+        let (said, to) = match entry.body {
+            Body::Envelope(_) => {
+                self.conversation.keys.record_whisper(entry);
+                let (opened, has_slot) = self.open_whisper(directory, entry)?;
+                self.conversation.keys.record_use(self.me, entry, &opened, has_slot);
+                (*opened.whisper.said, Some(opened.whisper.to))
+            }
+            _ => self.plaintext(directory, entry)?,
+        };
         let (target, kind) = match &said {
             Body::Edit(edit) if self.resolve(entry, edit.target).is_some_and(|it| self.is_retracted(directory, it)) => {
                 self.drop_body(id);
@@ -72,7 +88,7 @@ impl MessageLog {
                 let mut whispers = WhisperInfo { to: to?, files: None };
                 if let Body::FileOffer(offer) = &said {
                     whispers.files = Some(offer.manifest_root);
-                    self.cache_offer(id, offer);
+                    self.offers.insert(id, offer);
                 }
                 self.conversation.whispers.insert(id, whispers);
                 return Some(Body::Whisper(Whisper { to: whispers.to, said: Box::new(said) }));
@@ -86,11 +102,22 @@ impl MessageLog {
     /// Returns an entry's plaintext body, with the recipient if it is a whisper; `None` for a whisper to others.
     pub(super) fn plaintext(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {
         let whisper = match &entry.body {
-            Body::Envelope(sealed) => Whisper::open(self.pool, entry.id, self.conversation.secret.as_ref()?, sealed)?,
+            Body::Envelope(_) => self.open_whisper(directory, entry)?.0.whisper,
             Body::Whisper(whisper) => whisper.clone(),
             open => return Some((open.clone(), None)),
         };
         is_recipient(directory, entry.id.device, whisper.to, self.me).then_some((*whisper.said, Some(whisper.to)))
+    }
+
+    /// Decrypts a whisper that is meant for this device. Also returns whether it has a slot for it.
+    fn open_whisper(&self, directory: &Directory, entry: &StoredEntry) -> Option<(OpenedWhisper, bool)> {
+        let Body::Envelope(sealed) = &entry.body else { return None };
+        let (author, envelope) = (entry.id.device, Envelope::decode(self.pool, entry.id, sealed)?);
+        let in_slot = envelope.key_in_slot(self.conversation.secret.as_ref()?);
+        let has_slot = in_slot.is_some();
+        let key = in_slot.or_else(|| self.conversation.keys.find_given(author, &envelope))?;
+        let opened = OpenedWhisper::new(author, &envelope, key)?;
+        is_recipient(directory, author, opened.whisper.to, self.me).then_some((opened, has_slot))
     }
 
     fn shown_plaintext(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {
@@ -169,8 +196,7 @@ impl MessageLog {
     }
 
     /// Returns the message that an edit or reaction changes, if that message is here and the change is permitted. A
-    /// whisper can be amended only in whispers from its participants, and a public message only publicly. A file
-    /// offer takes reactions, but no edits.
+    /// whisper can be amended only in whispers from its participants, and a public message only publicly.
     pub fn amends(&self, directory: &Directory, id: EntryId) -> Option<EntryId> {
         let target = *self.conversation.targets.get(&id).filter(|_| !self.is_late(id))?;
         let is_in_place = match self.kind(id)? {
@@ -178,9 +204,7 @@ impl MessageLog {
             _ => matches!(self.kind(target)?, Kind::Text | Kind::FileOffer),
         };
         let is_edit = *self.conversation.amendments.get(&target)?.get(&id)? == Kind::Edit;
-        let is_offer =
-            self.kind(target)? == Kind::FileOffer || self.whisper_info(target).is_some_and(|it| it.files.is_some());
-        (is_in_place && (!is_edit || (!is_offer && directory.same_account(id.device, target.device)))).then_some(target)
+        (is_in_place && (!is_edit || directory.same_account(id.device, target.device))).then_some(target)
     }
 
     /// Returns a message's amendments of one kind, valid or not, by device and counter.
@@ -212,7 +236,8 @@ impl MessageLog {
     }
 
     /// Returns whether a whisper that this device decrypted is also addressed to `device`.
-    pub(crate) fn is_whispered_to(&self, directory: &Directory, id: EntryId, device: DeviceId) -> bool {
+    #[doc(hidden)]
+    pub fn is_whispered_to(&self, directory: &Directory, id: EntryId, device: DeviceId) -> bool {
         self.whisper_info(id).is_some_and(|whispers| is_recipient(directory, id.device, whispers.to, device))
     }
 }

@@ -26,9 +26,9 @@ impl MessageLog {
         Some(self.chains.get(&id.device)?.summary_at(id.counter)?.hash)
     }
 
-    /// Returns whether an entry can hold the text of a message.
+    /// Returns whether an entry can hold the text or the attachment of a message.
     pub(crate) fn may_hold_text(&self, id: EntryId) -> bool {
-        matches!(self.kind(id), Some(Kind::Text | Kind::Whisper | Kind::Edit))
+        matches!(self.kind(id), Some(Kind::Text | Kind::FileOffer | Kind::Whisper | Kind::Edit))
     }
 
     pub(crate) fn has_body(&self, id: EntryId) -> bool {
@@ -54,13 +54,14 @@ impl MessageLog {
             && (self.conversation.whispers.contains_key(&id) || self.conversation.targets.contains_key(&id))
     }
 
-    /// Returns the text message that an entry is or edits, unless the entry's body is gone.
+    /// Returns the message that an entry is or edits, unless the entry's body is gone.
     pub(crate) fn message_written_by(&self, id: EntryId) -> Option<EntryId> {
         let is_edit = |target: &&EntryId| self.amendments(**target, Kind::Edit).any(|edit| edit == id);
         let message = self.conversation.targets.get(&id).filter(is_edit).copied().unwrap_or(id);
-        let is_text =
-            self.kind(message) == Some(Kind::Text) || self.whisper_info(message).is_some_and(|it| it.files.is_none());
-        (is_text && self.has_body(id) && self.has_body(message)).then_some(message)
+        let is_message = self.kind(message) == Some(Kind::Text)
+            || self.whisper_info(message).is_some()
+            || (self.kind(message) == Some(Kind::FileOffer) && !self.has_withdrawal(message));
+        (is_message && self.has_body(id) && self.has_body(message)).then_some(message)
     }
 
     /// Returns whether an entry is a retraction or a withdrawal.

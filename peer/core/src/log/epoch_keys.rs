@@ -59,7 +59,7 @@ impl MessageLog {
             {
                 match offer.preview.is_some() && self.is_past_retention(*id) {
                     true => self.drop_body(*id),
-                    false => self.cache_offer(*id, offer),
+                    false => self.offers.insert(*id, offer),
                 }
             }
         }

@@ -35,8 +35,10 @@ mod disk;
 mod displaced;
 mod epoch_keys;
 mod fork;
+mod handovers;
 mod late_entries;
 mod moderation;
+mod offer_index;
 mod old_offers;
 mod own_chain;
 mod queries;
@@ -51,11 +53,12 @@ mod stroke_index;
 pub(crate) mod sync;
 mod undo;
 mod vouch;
+pub(crate) mod whisper_keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rockpool_proto::{DeviceId, Epoch, PoolId, limits};
+use rockpool_proto::{DeviceId, Epoch, PoolId};
 use rockpool_seal::Key;
 use rockpool_trust::EntryPin;
 
@@ -76,8 +79,7 @@ use self::stroke_index::StrokeIndex;
 use crate::common::record::{Record, View};
 use crate::entry::clock::{AHEAD_MS_MAX, HybridClock, HybridTime};
 use crate::entry::{
-    Body, EntryHash, EntryId, EntryRange, FileOffer, Format, Header, Kind, LastEntry, Lineage, OrderKey, Removal,
-    StoredEntry,
+    Body, EntryHash, EntryId, EntryRange, Format, Header, Kind, LastEntry, Lineage, OrderKey, Removal, StoredEntry,
 };
 use crate::roster::{Directory, RemovalClaim};
 use rockpool_trust::identity::DeviceKeys;
@@ -109,8 +111,6 @@ pub(crate) enum InsertOutcome {
 
 /// The maximum number of future-dated entries whose sort times are recomputed in one call.
 const RESORTS_PER_CALL: usize = 1_000;
-/// Twice what a device may offer at once, so that recently withdrawn offers keep their names.
-const CACHED_OFFERS_PER_DEVICE_MAX: usize = 2 * limits::OFFERS_PER_DEVICE_MAX;
 
 /// All entries of a pool that this device knows.
 #[derive(Debug)]
@@ -134,7 +134,7 @@ pub struct MessageLog {
     undo: undo::Undo,
     old_offers: old_offers::OldOffers,
     references: references::References,
-    offers: BTreeMap<EntryId, FileOffer>,
+    offers: offer_index::OfferIndex,
     conversation: ConversationIndex,
     moderation: Moderation,
     strokes: StrokeIndex,
@@ -201,7 +201,7 @@ impl MessageLog {
             retractions: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
             vouched: BTreeMap::new(),
-            offers: BTreeMap::new(),
+            offers: offer_index::OfferIndex::default(),
             conversation: ConversationIndex::default(),
             moderation: Moderation::default(),
             strokes: StrokeIndex::default(),
@@ -267,16 +267,9 @@ impl MessageLog {
 
     /// Caches the offers whose bodies are stored separately: those with a preview, and those that arrived before their key.
     fn restore_offers(&mut self, ids: &[EntryId]) {
-        for of_device in ids.chunk_by(|one, next| one.device == next.device) {
-            for (index, id) in of_device.iter().enumerate() {
-                // Thumbnails are large, so those that the cache would evict are not read.
-                let is_evicted = self.has_withdrawal(*id) && of_device.len() - index > CACHED_OFFERS_PER_DEVICE_MAX;
-                if !is_evicted
-                    && let Some(entry) = self.entry(*id)
-                    && let Body::FileOffer(offer) = &entry.body
-                {
-                    self.cache_offer(*id, offer);
-                }
+        for id in ids {
+            if let Some(Body::FileOffer(offer)) = self.entry(*id).as_deref().map(|entry| &entry.body) {
+                self.offers.insert(*id, offer);
             }
         }
     }
@@ -288,6 +281,17 @@ impl MessageLog {
         directory: &Directory,
         wall_ms: u64,
         body: Body,
+    ) -> Arc<StoredEntry> {
+        self.append_content(keys, directory, wall_ms, body, None)
+    }
+
+    fn append_content(
+        &mut self,
+        keys: &DeviceKeys,
+        directory: &Directory,
+        wall_ms: u64,
+        body: Body,
+        handover: Option<bytes::Bytes>,
     ) -> Arc<StoredEntry> {
         let ClockDoubt { agreed_ms, true_ms, earliest_ms, .. } = self.clock_doubt;
         let better_ms = agreed_ms.or(true_ms.filter(|_| self.has_retention()));
@@ -308,7 +312,8 @@ impl MessageLog {
         let (time, heard) = (self.clock.next_timestamp(wall_ms), self.clock.newest_observed());
         let (group_epoch, key) = self.keys.last_key_value().map_or((0, None), |(epoch, key)| (epoch.0, Some(key)));
         let header = Header { previous, time, wall_ms, heard, first_kept, group_epoch, ..Header::default() };
-        let lineage = Lineage { follows_format_1, replaces: Vec::new(), target_hash: self.target_hash_for(&body) };
+        let lineage =
+            Lineage { follows_format_1, replaces: Vec::new(), target_hash: self.target_hash_for(&body), handover };
         let entry = StoredEntry::write_sealed(keys, self.pool, counter, header, body, key, lineage);
         self.push(directory, entry, wall_ms)
     }
@@ -444,7 +449,7 @@ impl MessageLog {
             chain.set_body_presence(id.counter, true, quota_cost(entry.wire_bytes()));
         }
         if let Body::FileOffer(offer) = &entry.body {
-            self.cache_offer(id, offer);
+            self.offers.insert(id, offer);
         }
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
@@ -516,7 +521,7 @@ impl MessageLog {
                 self.withdrawn.entry(EntryId { counter: *counter, ..id }).or_insert(id);
             }
             Body::FileOffer(offer) => {
-                self.cache_offer(id, offer);
+                self.offers.insert(id, offer);
             }
             // Whispers, edits and reactions are indexed when they are reported, which may be much later if their keys
             // arrive late.
@@ -551,29 +556,6 @@ impl MessageLog {
         let first_kept = chain.first_retained_counter();
         if first_kept > chain.deleted_up_to() + 1 {
             self.remove_before(id.device, first_kept);
-        }
-    }
-
-    /// Caches a file offer in memory. If its device has too many, evicts a withdrawn one or else the oldest.
-    fn cache_offer(&mut self, id: EntryId, offer: &FileOffer) {
-        let of_device = EntryId { counter: 0, ..id }..=EntryId { counter: u64::MAX, ..id };
-        // Late offers must not crowd out the others.
-        if self.stays_late(id, 0)
-            && self.offers.range(of_device.clone()).filter(|(it, _)| !self.has_withdrawal(**it)).count()
-                >= limits::OFFERS_PER_DEVICE_MAX
-        {
-            return;
-        }
-        self.offers.insert(id, FileOffer { preview: None, ..offer.clone() });
-        if self.offers.range(of_device.clone()).count() > CACHED_OFFERS_PER_DEVICE_MAX {
-            let mut known = self.offers.range(of_device).map(|(id, _)| *id);
-            let oldest = known.clone().next();
-            let gone = known
-                .find(|id| {
-                    self.has_withdrawal(*id) || self.withdrawn.get(id).is_some_and(|by| !self.stays_late(*by, 0))
-                })
-                .or(oldest);
-            gone.and_then(|gone| self.offers.remove(&gone));
         }
     }
 

@@ -7,6 +7,7 @@ use rockpool_proto::{DeviceId, limits};
 
 use super::chain::Chain;
 use super::{Fork, MessageLog};
+use crate::common::content::Root;
 use crate::common::record::View;
 use crate::entry::{Body, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::roster::{Directory, RemovalClaim};
@@ -191,7 +192,7 @@ impl MessageLog {
     /// checkpoint.
     pub fn is_withdrawn(&self, directory: &Directory, id: EntryId) -> bool {
         let is_gone = match self.chains.get(&id.device).and_then(|chain| chain.summary_at(id.counter)) {
-            Some(known) if known.kind == Kind::Whisper => !self.offers.contains_key(&id),
+            Some(known) if known.kind == Kind::Whisper => self.offers.get(&id).is_none(),
             Some(known) => known.kind == Kind::FileOffer && !known.has_body && !self.missing_bodies.contains(&id),
             None => true,
         };
@@ -209,6 +210,12 @@ impl MessageLog {
         self.order.range((Bound::Unbounded, end)).rev().map(|place| place.id)
     }
 
+    /// Returns the entries from `place` on, oldest first.
+    #[doc(hidden)]
+    pub fn since(&self, place: OrderKey) -> impl Iterator<Item = EntryId> {
+        self.order.range(place..).map(|place| place.id)
+    }
+
     /// Returns all entries in display order, which is the same on every device.
     pub fn in_order(&self) -> impl DoubleEndedIterator<Item = EntryId> {
         self.order.iter().map(|place| place.id)
@@ -224,21 +231,21 @@ impl MessageLog {
         self.offers.get(&id)
     }
 
-    /// Returns the open file offers, limited to each device's newest `OFFERS_PER_DEVICE_MAX`.
+    /// Returns the open file offers, oldest first.
     pub fn offers(&self, directory: &Directory) -> Vec<(EntryId, &FileOffer)> {
-        let mut open: Vec<(EntryId, &FileOffer)> = Vec::new();
-        let (mut device, mut count) = (None, 0);
-        for (id, offer) in self.offers.iter().rev() {
-            if device.replace(id.device) != Some(id.device) {
-                count = 0;
-            }
-            if count == limits::OFFERS_PER_DEVICE_MAX || self.is_withdrawn(directory, *id) {
-                continue;
-            }
-            count += 1;
-            open.push((*id, offer));
-        }
-        open.sort_by_key(|(id, _)| self.place(*id));
+        let mut open = Vec::from_iter(self.offers.iter().filter(|(id, _)| !self.is_withdrawn(directory, *id)));
+        open.sort_by_cached_key(|(id, _)| self.place(*id));
         open
+    }
+
+    /// Returns the offers of one content, open or not, by device and counter.
+    #[doc(hidden)]
+    pub fn offers_of(&self, root: Root) -> impl Iterator<Item = EntryId> {
+        self.offers.of_root(root)
+    }
+
+    /// Counts the offers that have been erased since the log was opened.
+    pub(crate) fn erased_offer_count(&self) -> u64 {
+        self.offers.removed_count
     }
 }

@@ -64,7 +64,7 @@ impl MessageLog {
         }
         let amendments = self.conversation.amendments.get(&entry.id).into_iter().flatten();
         for by in Vec::from_iter(amendments.map(|(by, _)| *by).filter(means_other)) {
-            self.conversation.forget(by);
+            self.conversation.detach(by);
         }
         for by in Vec::from_iter(hashes().filter_map(|hash| self.references.by_hash.get(&hash)).flatten().copied()) {
             // An entry could claim to replace one of another chain, to take its reactions.

@@ -140,8 +140,7 @@ impl MessageLog {
     /// Returns the entries after `id` in which its device has offered `root`, open or not.
     #[doc(hidden)]
     pub fn later_offers_of(&self, id: EntryId, root: Root) -> impl Iterator<Item = EntryId> {
-        let later = self.offers.range(id..=EntryId { counter: u64::MAX, ..id });
-        later.filter(move |(at, offer)| **at != id && offer.manifest_root == root).map(|(at, _)| *at)
+        self.offers.of_root(root).filter(move |later| later.device == id.device && later.counter > id.counter)
     }
 
     /// Returns the new ids of the entries that had this one. Unlike the records, they are known after the store was

@@ -146,6 +146,10 @@ impl LogSync {
         self.has_received_any_heads() && self.asked.is_empty()
     }
 
+    pub(crate) fn is_fetching(&self) -> bool {
+        !self.asked.is_empty()
+    }
+
     /// Returns whether a credible neighbour has entries of our own chain that we lack.
     pub(crate) fn has_unrecovered_own_entries(&self, me: DeviceId, log: &MessageLog) -> bool {
         let length = log.chain_length(me);

@@ -13,8 +13,10 @@ use rockpool_proto::peer::v1 as wire;
 use super::chain::EARLY_ENTRIES_MAX;
 use super::*;
 use crate::common::record::memory::Memory;
+use crate::entry::FileOffer;
 use crate::entry::{Audience, EntryError, HybridTime, LastEntry, Text};
 use crate::roster::{Member, MemberDevice, MembershipStatus, Role};
+use rockpool_proto::limits;
 use rockpool_trust::identity::SigningContext;
 
 const POOL: PoolId = PoolId([1; 16]);

@@ -39,6 +39,10 @@ impl Features {
     pub(crate) const DETOURS: Features = Features(1 << 13);
     /// The device keeps its path during an ICE restart, and takes the restart's signals over the link itself.
     pub(crate) const RESTARTS_OVER_LINK: Features = Features(1 << 16);
+    /// The device reads `ReadPositions` frames.
+    pub(crate) const READ_POSITIONS: Features = Features(1 << 17);
+    /// The device sends a receipt for a file offer.
+    pub(crate) const OFFER_RECEIPTS: Features = Features(1 << 18);
     /// The features that this build supports.
     pub(crate) const SUPPORTED: Features = Features(
         Features::ROUTED_PACKETS.0
@@ -49,6 +53,8 @@ impl Features {
             | Features::RECEIPTS.0
             | Features::RESTARTS_OVER_LINK.0
             | Features::DETOURS.0
+            | Features::OFFER_RECEIPTS.0
+            | Features::READ_POSITIONS.0
             | Features::FILE_DETAILS.0,
     );
 

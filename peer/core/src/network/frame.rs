@@ -10,6 +10,7 @@ use rockpool_proto::{DeviceId, PoolId, limits};
 
 use crate::common::content::{GroupRange, Root};
 use crate::common::segment_set::SegmentSet;
+use crate::entry::handover::{ReadPositions, positions_from_wire, positions_to_wire};
 use crate::entry::{EntryId, StoredEntry};
 use crate::network::capabilities::{Capabilities, Features};
 use crate::network::packet::{PacketError, RoutedPacket};
@@ -38,6 +39,7 @@ pub(crate) enum Frame {
     Receipts(Vec<wire::DeliveryReceipt>),
     Typing(bool),
     Reach(Reach),
+    ReadPositions(ReadPositions),
     EntriesRequest { device: DeviceId, first_counter: u64, last_counter: u64 },
     Entries { entries: Vec<wire::Entry>, answers: Option<DeviceId> },
     Seeding { roots: Vec<Root>, stopped: Vec<Root> },
@@ -133,6 +135,7 @@ impl Frame {
             }
             Kind::DeliveryReceipts(list) => Frame::Receipts(list.receipts),
             Kind::Typing(typing) => Frame::Typing(typing.active),
+            Kind::ReadPositions(list) => Frame::ReadPositions(positions_from_wire(&list.positions)),
             Kind::Reach(reach) => Frame::Reach(Reach {
                 missing: parse_reach_list(&reach.missing_device_ids)?,
                 linked: parse_reach_list(&reach.linked_device_ids)?,
@@ -277,6 +280,7 @@ impl Frame {
             }
             Frame::Receipts(receipts) => Kind::DeliveryReceipts(wire::DeliveryReceipts { receipts }),
             Frame::Typing(active) => Kind::Typing(wire::Typing { active }),
+            Frame::ReadPositions(it) => Kind::ReadPositions(wire::ReadPositions { positions: positions_to_wire(&it) }),
             Frame::Reach(Reach { missing, linked, carries_tunnels }) => Kind::Reach(wire::Reach {
                 missing_device_ids: missing.into_iter().map(id).collect(),
                 linked_device_ids: linked.into_iter().map(id).collect(),

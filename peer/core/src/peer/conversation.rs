@@ -1,7 +1,8 @@
 //! The rules for messages, whispers, replies, edits, reactions and retractions.
 //!
 //! A reply, edit or reaction to a whisper is whispered to the same people. A whisper is encrypted when it is written,
-//! to the devices that the ledger admits at that time, so the cluster alone cannot add a reader.
+//! to the devices that the ledger admits at that time, so the cluster alone cannot add a reader. Later devices get its key
+//! in a handover (`person`).
 
 use std::sync::Arc;
 
@@ -9,12 +10,14 @@ use rockpool_proto::limits::{
     AMENDMENTS_PER_MESSAGE_MAX, DEVICES_PER_ACCOUNT_MAX, MESSAGE_TAGS_MAX, MESSAGE_TEXT_CHARS_MAX, REACTION_CHARS_MAX,
 };
 use rockpool_proto::{AccountId, DeviceId};
+use rockpool_seal::Key;
 use rockpool_trust::{Ledger, RuleViolation};
 
 use super::membership::Membership;
 use crate::api::event::Event;
 use crate::api::output::Refusal;
 use crate::common::local_device::LocalDevice;
+use crate::entry::envelope::Readers;
 use crate::entry::{Body, Edit, EntryId, Kind, OrderKey, Reaction, Recipient, StoredEntry, Text, Whisper};
 use crate::log::{Message, MessageLog};
 
@@ -98,7 +101,7 @@ impl Conversation<'_> {
 
     pub(super) fn edit_body(self, edit: Edit) -> Result<Body, Refusal> {
         check_text_length(&edit.text)?;
-        self.message(edit.target).ok_or(Refusal::NotFound("message"))?;
+        self.message(edit.target).or_else(|| self.offer_as_message(edit.target)).ok_or(Refusal::NotFound("message"))?;
         let to = self.reply_recipient(edit.target)?;
         if !self.membership.is_own_account(edit.target.device) {
             return Err(Refusal::NotYours);
@@ -153,16 +156,40 @@ impl Conversation<'_> {
         self.encrypt_for(local, whisper, readers)
     }
 
-    fn encrypt_for(self, local: &LocalDevice, whisper: Whisper, mut readers: Vec<[u8; 32]>) -> Result<Body, Refusal> {
+    fn encrypt_for(self, local: &LocalDevice, whisper: Whisper, mut readers: Readers) -> Result<Body, Refusal> {
         let state = self.membership.authority().require()?;
         readers.extend(self.reader_keys(state.ledger(), Recipient::Person(self.account_of_reader(local.id)?)));
-        readers.push(state.secrets().exchange.public());
-        readers.sort_unstable();
-        readers.dedup();
+        readers.insert(local.id, state.secrets().exchange.public());
+        let thread_key = self.thread_key(local, state.ledger(), whisper.to, &readers);
         let id = EntryId { device: local.id, counter: self.log.chain_length(local.id) + 1 };
         // An id is used again after our chain was cut back, but a content key must not be.
         let mut rng = local.seed.derive_rng(&format!("whisper {id} {}", self.log.rewind_count()));
-        Ok(Body::Envelope(whisper.encrypt_for_readers(local.pool, id, &readers, &mut rng)))
+        Ok(Body::Envelope(whisper.encrypt(local.pool, id, &thread_key, &readers, &mut rng)))
+    }
+
+    /// Derives the key of our whispers to these readers. It also changes with the devices that are no readers, since
+    /// one that has come and gone may have been handed the earlier key.
+    fn thread_key(self, local: &LocalDevice, ledger: &Ledger, to: Recipient, readers: &Readers) -> Key {
+        let (addressee, account) = match to {
+            Recipient::Person(account) => (account.0, Some(account)),
+            Recipient::Device(device) => (device.0, ledger.account_of(device)),
+        };
+        let mut circle = Vec::new();
+        for person in [ledger.account_of(local.id), account].iter().flatten().filter_map(|it| ledger.people().get(it)) {
+            for device in person.devices.iter().map(|key| key.device_id()) {
+                circle.extend(device.0);
+                let standing =
+                    [readers.contains_key(&device), ledger.admits(device), self.membership.is_excluded(device)];
+                circle.extend(standing.map(u8::from));
+                // A suspended device may return, be handed this key, and be shut out again.
+                let is_suspended = ledger.admits(device) && self.membership.is_excluded(device);
+                let mut newest = self.log.handovers().iter().rev().take_while(|_| is_suspended);
+                let last = newest.find(|(id, it)| id.device == local.id && it.readers.contains(&device));
+                circle.extend(last.map_or(0, |(id, _)| id.counter).to_be_bytes());
+                circle.push(self.membership.directory().invalid_since_ms(device).is_some().into());
+            }
+        }
+        Key::new(local.keys.derive("rockpool 2027 whisper thread v1", &[&local.pool.0, &addressee, &circle]))
     }
 
     /// Returns the recipient for a reply or amendment to a message; `None` means the whole pool.
@@ -184,11 +211,11 @@ impl Conversation<'_> {
     }
 
     /// Returns the exchange keys of a recipient's devices, each signed by a device that the ledger admits.
-    fn reader_keys(self, ledger: &Ledger, to: Recipient) -> Vec<[u8; 32]> {
+    pub(super) fn reader_keys(self, ledger: &Ledger, to: Recipient) -> Readers {
         self.keys_of_devices(ledger, to, |device| ledger.admits(device) && !self.membership.is_excluded(device))
     }
 
-    fn keys_of_devices(self, ledger: &Ledger, to: Recipient, may_read: impl Fn(DeviceId) -> bool) -> Vec<[u8; 32]> {
+    fn keys_of_devices(self, ledger: &Ledger, to: Recipient, may_read: impl Fn(DeviceId) -> bool) -> Readers {
         let devices = match to {
             Recipient::Device(device) => vec![device],
             Recipient::Person(account) => ledger
@@ -200,7 +227,8 @@ impl Conversation<'_> {
                 .collect(),
         };
         let admitted = devices.into_iter().rev().filter(|device| may_read(*device));
-        let keys = admitted.filter_map(|device| Some(self.membership.directory().device(device)?.exchange_key?.key));
+        let keys =
+            admitted.filter_map(|device| Some((device, self.membership.directory().device(device)?.exchange_key?.key)));
         keys.take(DEVICES_PER_ACCOUNT_MAX).collect()
     }
 }

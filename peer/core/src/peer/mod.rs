@@ -8,6 +8,7 @@
 //! | `replication` | which entries to accept, request and pass on |
 //! | `write_queue` | when this device's entries are appended, and when they are durable |
 //! | `delivery` | which receipts to send, and how far each own message has come |
+//! | `person` | what to hand over to a person's other and later devices |
 //! | `typing` | who is shown as typing |
 //! | `transfers` | what to seed to whom, and where to download from |
 //! | `broadcasting` | who may broadcast, and the lease |
@@ -36,6 +37,7 @@ mod links;
 mod mailbox;
 mod membership;
 mod misbehaviour;
+mod person;
 pub mod pipes;
 mod presence;
 mod queries;
@@ -56,7 +58,7 @@ mod witness;
 mod write_queue;
 
 use rockpool_base::TimerTable;
-use rockpool_proto::{DeviceId, PresenceEpoch};
+use rockpool_proto::{AccountId, DeviceId, PresenceEpoch};
 
 use self::broadcasting::Broadcasting;
 pub use self::config::{Config, RestoredState};
@@ -104,6 +106,7 @@ pub struct Peer {
     replication: Replication,
     write_queue: WriteQueue,
     delivery: DeliveryMarks,
+    person: person::Person,
     typing: Typing,
     witness: Witness,
     clock_check: clock_check::ClockCheck,
@@ -141,6 +144,7 @@ impl Peer {
             replication: Replication::open(now.time, &local, &*view),
             write_queue,
             delivery: DeliveryMarks::open(&local, &log),
+            person: person::Person::open(&*view),
             typing: Typing::new(),
             witness: Witness::default(),
             clock_check: clock_check::ClockCheck::new(now.time),
@@ -205,6 +209,30 @@ impl Peer {
     #[doc(hidden)]
     pub fn take_expired_unsent(&mut self) -> usize {
         std::mem::take(&mut self.expired_unsent)
+    }
+
+    /// Gives the peer the user's settings, to pass on to the user's other devices. An input must follow.
+    #[doc(hidden)]
+    pub fn share_settings(&mut self, settings: &crate::Settings) {
+        self.person.merge_settings(self.now.wall_ms, settings);
+    }
+
+    /// Returns all of the user's settings, if another device has changed one since the last call.
+    #[doc(hidden)]
+    pub fn take_new_settings(&mut self) -> Option<&crate::Settings> {
+        self.person.take_new_settings()
+    }
+
+    /// Moves the user's read position without telling any author. An input must follow.
+    #[doc(hidden)]
+    pub fn mark_read_in_secret(&mut self, with: Option<AccountId>, last: crate::EntryId) {
+        self.log.place(last).into_iter().for_each(|place| self.person.mark_read(with, place, true));
+    }
+
+    /// Returns how far the user has read on any device: the whispers with one person, or the whole conversation.
+    #[doc(hidden)]
+    pub fn read_position(&self, with: Option<AccountId>) -> Option<crate::OrderKey> {
+        self.person.read_position(with)
     }
 
     fn check_clock(&mut self) {

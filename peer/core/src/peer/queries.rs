@@ -248,6 +248,12 @@ impl Peer {
         self.log.offers(self.directory())
     }
 
+    /// Returns the open offers of one content, by device and counter.
+    #[doc(hidden)]
+    pub fn open_offers_of(&self, root: Root) -> impl Iterator<Item = EntryId> {
+        self.log.offers_of(root).filter(|id| !self.log.is_withdrawn(self.directory(), *id))
+    }
+
     /// Returns whether a file offer comes from a browser tab that is not present. Such an offer is not listed, but
     /// reappears if the tab was only asleep.
     pub fn has_lapsed(&self, offer: EntryId) -> bool {
@@ -332,7 +338,7 @@ impl Peer {
 
     /// Counts the reachable seeders of `root`: linked devices that offer or announce it, and this device.
     pub fn seeders_in_reach(&self, root: Root) -> usize {
-        self.transfers.reachable_seeders(&self.links, &self.offers(), root)
+        self.transfers.reachable_seeders(&self.links, &Vec::from_iter(self.open_offers_of(root)), root)
     }
 
     /// Returns the bytes of file data that this device holds, or has requested, as a relay for others.

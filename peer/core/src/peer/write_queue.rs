@@ -17,6 +17,7 @@ use std::time::Duration;
 use super::conversation::Conversation;
 use super::mailbox::Mailbox;
 use super::membership::Membership;
+use super::person::DueHandover;
 use crate::api::event::Warning;
 use crate::api::input::CommandId;
 use crate::api::outbox::Outbox;
@@ -239,6 +240,45 @@ impl WriteQueue {
         command: Option<CommandId>,
         body: Body,
     ) -> Option<Arc<StoredEntry>> {
+        self.prepare_next_entry(ctx);
+        let directory = ctx.membership.directory();
+        let encrypted = Conversation { membership: ctx.membership, log: ctx.log }.encrypt_whisper(ctx.local, body);
+        let body = encrypted.map_err(|refusal| ctx.outbox.reply(command, Err(refusal))).ok()?;
+        let entry = ctx.log.append(&ctx.local.keys, directory, ctx.now.wall_ms, body);
+        if entry.kind != Kind::Text && !entry.kind.is_board() {
+            // Index a whisper, edit or reaction at once, since a retraction may arrive before the entry is durable.
+            ctx.log.index_conversation(directory, &entry);
+        }
+        Some(entry)
+    }
+
+    /// Returns whether a handover may be written now. It must not come between an offer and the end of its predecessor,
+    /// nor fork the chain of a restored device that has met nobody yet.
+    pub(super) fn has_room_for_handover(&mut self, ctx: &mut WriteContext<'_>) -> bool {
+        let has_mailbox = ctx.membership.authority().ledger().is_some_and(|it| it.mailbox_since().is_some());
+        let is_idle = self.drafts.is_empty() && ctx.log.have_of(ctx.local.id) == ctx.log.chain_length(ctx.local.id);
+        let has_asked = ctx.sync.has_received_any_heads() || (has_mailbox && !ctx.mailbox.is_awaited());
+        is_idle && !ctx.log.has_displaced() && (self.had_own_entries || self.has_written || has_asked)
+    }
+
+    /// Appends handovers, unless they must wait for a key. Call it once our whole chain is recovered.
+    pub(super) fn append_handovers(&mut self, ctx: &mut WriteContext<'_>, due: Vec<DueHandover>) {
+        if due.is_empty() || ctx.membership.may_seal(ctx.now.time, ctx.local, ctx.log) != Ok(true) {
+            return;
+        }
+        self.has_written = true;
+        for DueHandover { content, readers, bytes_min } in due {
+            self.prepare_next_entry(ctx);
+            let (local, log) = (ctx.local, &mut *ctx.log);
+            let id = EntryId { device: local.id, counter: log.chain_length(local.id) + 1 };
+            let rng = &mut local.seed.derive_rng(&format!("handover {id} {}", log.rewind_count()));
+            let envelope = content.encrypt(local.pool, id, bytes_min, &readers, rng);
+            let entry = log.append_handover(&local.keys, ctx.membership.directory(), ctx.now.wall_ms, envelope);
+            self.appended.push(AppendedEntry { entry, command: None });
+        }
+    }
+
+    fn prepare_next_entry(&mut self, ctx: &mut WriteContext<'_>) {
         let directory = ctx.membership.directory();
         // The ledger may pin an id that we used before a rollback. The cluster stores announcements by id, so that id
         // is skipped with an empty entry.
@@ -251,14 +291,6 @@ impl WriteQueue {
         }
         let checkpoint = ctx.log.checkpoint_if_near_quota(directory);
         self.drafts.extend(checkpoint.into_iter().map(|body| Draft { command: None, body, manifest: None }));
-        let encrypted = Conversation { membership: ctx.membership, log: ctx.log }.encrypt_whisper(ctx.local, body);
-        let body = encrypted.map_err(|refusal| ctx.outbox.reply(command, Err(refusal))).ok()?;
-        let entry = ctx.log.append(&ctx.local.keys, directory, ctx.now.wall_ms, body);
-        if entry.kind != Kind::Text && !entry.kind.is_board() {
-            // Index a whisper, edit or reaction at once, since a retraction may arrive before the entry is durable.
-            ctx.log.index_conversation(directory, &entry);
-        }
-        Some(entry)
     }
 
     // ---- Persisting --------------------------------------------------------------------------------------------------

@@ -27,6 +27,8 @@ mod mirror;
 mod moderation;
 mod previews;
 mod problem;
+#[doc(hidden)]
+pub mod queries;
 mod remedy;
 mod stored;
 mod transfers;

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 pub enum ModerationRequest {
     /// Changes nothing.
     Show,
-    /// Hides a person's messages, whispers, offers and reactions on this device, in all pools; or shows them again.
+    /// Hides a person's messages, whispers, offers and reactions on all your devices, in all pools; or shows them again.
     Block {
         /// A login name.
         person: String,
         on: bool,
     },
-    /// Stops or resumes notifications for a person's messages on this device, in all pools.
+    /// Stops or resumes notifications for a person's messages on all your devices, in all pools.
     Mute {
         /// A login name.
         person: String,

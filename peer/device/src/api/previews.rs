@@ -81,4 +81,16 @@ pub struct OfferMetadata {
     pub reactions: Vec<ReactionView>,
     /// Whether this device has muted the author, so that the offer must cause no notification.
     pub muted: bool,
+    /// Login names of the members whom the caption mentions.
+    #[doc(hidden)]
+    pub mentions: Vec<String>,
+    #[doc(hidden)]
+    pub mentions_me: bool,
+    #[doc(hidden)]
+    pub edited: bool,
+    /// How far the offer has come, if this device wrote it. It says nothing of the files.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub delivery: Option<super::delivery::DeliveryView>,
 }

@@ -18,6 +18,7 @@ pub(crate) mod password_form;
 mod privacy;
 pub(crate) mod resync;
 mod revoked;
+mod shared_settings;
 pub(crate) mod transfers;
 mod warnings;
 

@@ -1,5 +1,6 @@
 //! The stored switches for read marks and typing indicators.
 
+use n0_future::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use super::Home;
@@ -30,12 +31,26 @@ impl Home {
 
     /// Stores the given privacy settings, and returns all. They apply at once, also to an open pool.
     pub fn change_privacy(&self, read_marks: Option<bool>, typing: Option<bool>) -> Result<PrivacySettings, ApiError> {
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        self.change_privacy_at(now.as_millis().try_into().unwrap_or(0), read_marks, typing)
+    }
+
+    pub(crate) fn change_privacy_at(
+        &self,
+        now_ms: u64,
+        read_marks: Option<bool>,
+        typing: Option<bool>,
+    ) -> Result<PrivacySettings, ApiError> {
         let old = self.privacy()?;
         let settings =
             PrivacySettings { read_marks: read_marks.unwrap_or(old.read_marks), typing: typing.unwrap_or(old.typing) };
         if settings != old {
-            self.write_json(FILE_NAME, &StoredSettings { format: FORMAT_VERSION, settings })?;
+            self.change_shared_settings(now_ms, || self.save_privacy(settings))?;
         }
         Ok(settings)
+    }
+
+    pub(super) fn save_privacy(&self, settings: PrivacySettings) -> Result<(), ApiError> {
+        self.write_json(FILE_NAME, &StoredSettings { format: FORMAT_VERSION, settings })
     }
 }

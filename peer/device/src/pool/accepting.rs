@@ -10,7 +10,7 @@ use rockpool_peer_core::downloads::{
     Destination, DownloadManager, DownloadRecord, Offer, Options, RecordState, Replace, Request,
 };
 use rockpool_peer_core::names::sanitize_file_name;
-use rockpool_peer_core::{EntryId, Peer, Root};
+use rockpool_peer_core::{EntryId, Kind, Peer, Root};
 use rockpool_proto::DeviceId;
 use rockpool_proto::limits::OFFERS_PER_DEVICE_MAX;
 use rockpool_trust::EntryPin;
@@ -60,8 +60,8 @@ pub(super) fn unlisted_offers(open: &OpenPool, manager: &DownloadManager<ApiErro
 }
 
 /// Records these offers, and folds the oldest records into the rule's counter.
-pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule, offers: &[(EntryId, Root)]) {
-    let pins = offers.iter().filter_map(|(id, _)| peer.log().pin_of(*id));
+pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule, offers: &[EntryId]) {
+    let pins = offers.iter().filter_map(|id| peer.log().pin_of(*id));
     rule.handled.extend(pins.map(|pin| (pin.counter, hex::encode(pin.hash))));
     let first_pending = pending_offers(peer, device, rule).iter().map(|(id, _)| id.counter).min().unwrap_or(u64::MAX);
     let surplus = rule.handled.iter().rev().skip(OFFERS_PER_DEVICE_MAX);
@@ -74,7 +74,9 @@ pub(super) fn mark_handled(peer: &Peer, device: DeviceId, rule: &mut AcceptRule,
 /// Makes a new rule pass over the offers that are older than it.
 pub(super) fn skip_known_offers(peer: &Peer, device: DeviceId, mut rule: AcceptRule) -> AcceptRule {
     let ids = peer.log().before(None).filter(|id| id.device == device);
-    let known = Vec::from_iter(ids.filter_map(|id| Some((id, peer.log().offer(id)?.manifest_root))));
+    // A handover may yet open a whisper, and show it to be an offer.
+    let is_closed = |id| peer.log().kind(id) == Some(Kind::Whisper) && peer.log().whisper_info(id).is_none();
+    let known = Vec::from_iter(ids.filter(|id| peer.log().offer(*id).is_some() || is_closed(*id)));
     mark_handled(peer, device, &mut rule, &known);
     rule
 }
@@ -129,7 +131,7 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
     // The mirror's download, or that of an earlier version, must end first, so that this one can build on it.
     let mut active = manager.records().filter(|(root, _)| !manager.is_idle(*root));
     // After its sender's restore, an earlier version may be open again with nobody to supply it.
-    let is_stalled = |root| peer.is_download_waiting(root) && open.offer_roots.values().any(|it| *it == root);
+    let is_stalled = |root| peer.is_download_waiting(root) && open.peer().open_offers_of(root).next().is_some();
     if active.any(|(root, old)| {
         root == offer.root || (offer_versions::is_earlier_version(peer, root, old, id) && !is_stalled(root))
     }) {

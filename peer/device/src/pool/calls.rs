@@ -11,16 +11,13 @@ use super::machine::Pending;
 use super::naming::{find_message, find_reader};
 use super::open::OpenPool;
 use super::{conversation, delivery, map, offer_versions, previews, view, votes, whisper_threads};
-use crate::api::{Allowed, ApiError, CaptionedOffer, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
+use crate::api::{Allowed, ApiError, CaptionedOffer, ErrorCode, Event, Reply, Request};
 
 /// The maximum number of messages per reply.
 const HISTORY_MESSAGES_MAX: usize = 1_000;
 
 /// The maximum number of offers per reply.
 const OFFERS_PER_REPLY_MAX: usize = 1_000;
-
-/// The maximum size of the messages or offers in one reply, so that the reply fits the API's line limit.
-const LIST_BYTES_MAX: usize = LINE_BYTES_MAX / 2;
 
 /// File requests, which the driver must handle. Each mirrors the [`Request`] of the same name; a `Send` with `to` is a
 /// whisper.
@@ -101,7 +98,8 @@ impl OpenPool {
             Request::Typing { active } => self.announce_typing(active, caller),
             Request::Activity => self.watch_activity(caller),
             Request::Privacy { read_marks, typing } => {
-                caller.answer(self.home.change_privacy(read_marks, typing).map(Reply::Privacy))
+                caller.answer(self.home.change_privacy_at(self.now_ms(), read_marks, typing).map(Reply::Privacy));
+                self.share_settings();
             }
             Request::Whispers { with, limit, before } => {
                 let found = whisper_threads::whispers_with(peer, &with, before.as_deref(), self.machine.now_ms());
@@ -274,15 +272,7 @@ impl OpenPool {
 
 /// Returns the newest items that fit in one API reply line (at least one), oldest first.
 fn newest_that_fit<T: serde::Serialize>(newest_first: impl Iterator<Item = T>) -> Vec<T> {
-    let mut bytes = 0;
-    let mut listed: Vec<T> = Vec::new();
-    for one in newest_first {
-        bytes += serde_json::to_vec(&one).map_or(0, |text| text.len());
-        if bytes > LIST_BYTES_MAX && !listed.is_empty() {
-            break;
-        }
-        listed.push(one);
-    }
+    let mut listed = view::first_that_fit(newest_first);
     listed.reverse();
     listed
 }
@@ -290,6 +280,7 @@ fn newest_that_fit<T: serde::Serialize>(newest_first: impl Iterator<Item = T>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::LINE_BYTES_MAX;
     use crate::pool::conversation::normalize_text;
 
     #[test]

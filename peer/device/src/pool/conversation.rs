@@ -58,7 +58,7 @@ pub(super) fn entry_event(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Opti
     match said {
         Body::Text(_) => view::message_view(peer, entry, now_ms).map(Event::Message),
         Body::FileOffer(offer) => Some(Event::Offer(view::offer_view(peer, entry.id, offer, now_ms))),
-        Body::Edit(edit) => view::message_by_id(peer, edit.target, now_ms).map(Event::Edited),
+        Body::Edit(edit) => view::message_or_offer(peer, edit.target, now_ms).map(Event::Edited),
         Body::Reaction(reaction) => Some(Event::Reacted {
             message: Box::new(view::message_or_offer(peer, reaction.target, now_ms)?),
             by: view::device_view(peer, entry.id.device),

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use rockpool_peer_core::{self as core, Command, EntryId, Peer, Recipient};
-use rockpool_proto::DeviceId;
+use rockpool_proto::{AccountId, DeviceId};
 
 use super::caller::{Caller, Subscriber};
 use super::naming::find_message;
@@ -20,13 +20,16 @@ const RECEIPTS_PER_REPLY_MAX: usize = 1_000;
 
 impl OpenPool {
     pub(super) fn mark_read(&mut self, message: &str, whispers_with: Option<&str>, caller: Caller) {
-        match self
-            .home
-            .privacy()
-            .and_then(|settings| Ok((settings, read_command(self.peer(), message, whispers_with)?)))
+        match self.home.privacy().and_then(|it| Ok((it.read_marks, read_target(self.peer(), message, whispers_with)?)))
         {
-            Ok((settings, command)) if settings.read_marks => self.submit(command, caller),
-            other => caller.answer(other.map(|_| Reply::Done)),
+            Ok((true, (None, last))) => self.submit(Command::MarkRead(last), caller),
+            Ok((true, (Some(with), last))) => self.submit(Command::MarkWhispersRead { with, last }, caller),
+            Ok((false, (with, last))) => {
+                self.machine.peer.mark_read_in_secret(with, last);
+                self.input(core::Input::Timeout);
+                caller.answer(Ok(Reply::Done));
+            }
+            Err(error) => caller.answer(Err(error)),
         }
     }
 
@@ -72,10 +75,14 @@ impl OpenPool {
     }
 }
 
-fn read_command(peer: &Peer, message: &str, whispers_with: Option<&str>) -> Result<Command, ApiError> {
+fn read_target(
+    peer: &Peer,
+    message: &str,
+    whispers_with: Option<&str>,
+) -> Result<(Option<AccountId>, EntryId), ApiError> {
     let last = find_message(peer, message)?;
     let with = whispers_with.map(|person| view::find_present_or_former_member(peer, person)).transpose()?;
-    Ok(with.map_or(Command::MarkRead(last), |with| Command::MarkWhispersRead { with, last }))
+    Ok((with, last))
 }
 
 fn typing_event(peer: &Peer) -> Event {
@@ -97,7 +104,7 @@ pub(super) fn undelivered_count(peer: &Peer) -> usize {
 pub(super) fn receipts(peer: &Peer, message: &str) -> Result<Reply, ApiError> {
     let id = find_message(peer, message)?;
     let Some(delivery) = peer.delivery(id) else {
-        let why = match peer.message(id) {
+        let why = match peer.message(id).or_else(|| peer.offer_as_message(id)) {
             None => format!("there is no message {message}"),
             Some(_) if id.device != peer.device_id() => "only the device that wrote a message knows who has it".into(),
             Some(_) => "this message is older than delivery marks, and no device has confirmed it since".into(),

@@ -195,7 +195,7 @@ impl Downloads {
                 dismissed.contains(&root)
                     || (self.requested.contains(&(id, root)) && accepting::has_arrived(open, &self.manager, root))
             };
-            let mut handled = Vec::from_iter(pending.extract_if(.., is_settled));
+            let mut handled = Vec::from_iter(pending.extract_if(.., is_settled).map(|(id, _)| id));
             pending.retain(|it| !self.requested.contains(it) && folder_exists(&rule.to));
             for (id, root) in pending {
                 match accepting::decide(open, &self.manager, &rule, id) {
@@ -212,7 +212,7 @@ impl Downloads {
                         break;
                     }
                 }
-                handled.push((id, root));
+                handled.push(id);
             }
             if !handled.is_empty() {
                 accepting::mark_handled(open.peer(), device, &mut rule, &handled);
@@ -242,7 +242,9 @@ impl Downloads {
     #[doc(hidden)]
     pub fn standing_in_for_mirror(&self, open: &OpenPool) -> BTreeSet<Root> {
         let is_on = open.mirror.as_ref().is_some_and(|it| it.limit.is_some());
-        let served = open.offer_roots.values().copied().filter(|root| is_on && open.peer().serves_download(*root));
+        let roots = self.manager.records().take_while(|_| is_on).map(|(root, _)| root);
+        let served = roots
+            .filter(|root| open.peer().serves_download(*root) && open.peer().open_offers_of(*root).next().is_some());
         served.filter(|root| accepting::has_arrived(open, &self.manager, *root)).collect()
     }
 
@@ -268,7 +270,7 @@ impl Downloads {
         let is_needed = |mirror: &Mirror| {
             mirror.limit.is_some()
                 && !mirror.evicted.contains(&root)
-                && (open.offer_roots.values().any(|it| *it == root) || is_superseded_too_soon())
+                && (open.peer().open_offers_of(root).next().is_some() || is_superseded_too_soon())
         };
         let is_mirrored = |mirror: &Mirror| record.is_some_and(|it| mirror.contains(it)) || is_needed(mirror);
         open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
@@ -349,6 +351,15 @@ impl Downloads {
             }
         }
         self.offers_changed(open);
+    }
+
+    /// Serves the finished downloads of whispers whose files the driver can read. Call it when the pool is opened.
+    #[doc(hidden)]
+    pub fn serve_whispered(&self, open: &mut OpenPool, has_files: impl Fn(Root) -> bool) {
+        let records = self.manager.records().filter(|(root, record)| record.whispered && has_files(*root));
+        for (offer, manifest) in records.filter_map(|(_, record)| record.offer.zip(record.whole_copy())) {
+            open.submit(Command::Transfer(TransferCommand::ServeWhispered(offer, manifest.clone())), Caller::nobody());
+        }
     }
 
     /// Reports the open offers to the download manager. Call it whenever an offer is withdrawn.
@@ -521,9 +532,29 @@ impl Downloads {
         }
     }
 
+    /// A download may complete from the files of another whisper, which its author knows only by their hashes. It then
+    /// picks all files by a pattern, since picked files are never served.
+    fn guard_whispered(&self, open: &OpenPool, request: Request) -> Request {
+        let (peer, everything) = (open.peer(), vec!["**".to_owned()]);
+        let is_exposed = |offer: &Offer| {
+            let is_foreign = |id| id != offer.id && !peer.log().is_whispered_to(peer.directory(), id, offer.id.device);
+            let record = self.manager.record(offer.root).filter(|it| it.whispered && offer.whispered);
+            record.is_some_and(|it| it.options.only == everything || it.offer.is_none_or(is_foreign))
+        };
+        match request {
+            Request::Get { offer, destination } if is_exposed(&offer) => {
+                Request::GetWith { offer, destination, options: Options::new(everything, Default::default()) }
+            }
+            Request::GetWith { offer, destination, options } if options.only.is_empty() && is_exposed(&offer) => {
+                Request::GetWith { offer, destination, options: Options::new(everything, options.replace) }
+            }
+            other => other,
+        }
+    }
+
     fn request(&mut self, open: &OpenPool, request: Result<Request, ApiError>, caller: Caller) {
         self.drop_gone_callers(open);
-        match request {
+        match request.map(|it| self.guard_whispered(open, it)) {
             Ok(request) => {
                 self.mirrored.retain(|root, _| self.manager.record(*root).is_some_and(DownloadRecord::is_unfinished));
                 if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request {

@@ -11,6 +11,9 @@ use super::transfers::{DownloadUpdate, ProgressCounts};
 use super::{view, votes};
 use crate::api::{DeviceView, Event, Remedy, StatusView, WarningView};
 
+/// The number of a tab's newest offers that are reported when it comes or goes.
+const TAB_OFFERS_REPORTED_MAX: usize = 256;
+
 impl OpenPool {
     /// Dispatches a state machine event to subscribers and to callers waiting for a download.
     pub(super) fn dispatch_event(&mut self, event: CoreEvent) {
@@ -22,6 +25,7 @@ impl OpenPool {
         }
         let event = match event {
             CoreEvent::Entry(entry) => {
+                self.offer_roots.extend(self.machine.peer.log().offer(entry.id).map(|it| (entry.id, it.manifest_root)));
                 super::conversation::entry_event(&self.machine.peer, &entry, self.machine.now_ms()).filter(|news| {
                     !matches!(news, Event::Offer(_)) || !view::is_unavailable(&self.machine.peer, entry.id)
                 })
@@ -134,10 +138,7 @@ impl OpenPool {
             CoreEvent::Warning(warning) => return self.clients.warn_or_buffer(self.format_warning(&warning).into()),
         };
         if let Some(event) = event {
-            if matches!(event, Event::Offer(_)) {
-                self.has_new_offers = true;
-                self.remember_offer_roots();
-            }
+            self.has_new_offers |= matches!(event, Event::Offer(_));
             self.clients.publish(event);
         }
     }
@@ -150,12 +151,15 @@ impl OpenPool {
     /// the pool or another device serves them.
     fn publish_tab_offers(&mut self, tab: DeviceId) {
         let peer = &self.machine.peer;
-        for (id, offer) in peer.offers().into_iter().filter(|(id, _)| id.device == tab && !view::is_blocked(peer, *id))
-        {
+        let mut of_tab = peer.offers();
+        of_tab.retain(|(id, _)| id.device == tab && !view::is_blocked(peer, *id));
+        for (id, offer) in of_tab.split_off(of_tab.len().saturating_sub(TAB_OFFERS_REPORTED_MAX)) {
+            let is_gone = |id| view::is_unavailable(peer, id) || view::is_blocked(peer, id);
+            let is_unlisted = peer.open_offers_of(offer.manifest_root).all(is_gone);
             let offer = view::offer_view(peer, id, offer, self.machine.now_ms());
             if !peer.has_lapsed(id) {
                 self.clients.publish(Event::Offer(offer));
-            } else if view::find_offer(peer, &offer.id).is_err() {
+            } else if is_unlisted {
                 let reason = format!("{} offered it from a browser tab that is now closed", offer.from.author);
                 self.clients.publish(Event::Withdrawn { offer: offer.id, reason });
             }

@@ -104,6 +104,12 @@ impl OpenPool {
         self.followed.requests.iter().find(|(request, _)| request.belongs_to(caller)).map(|(_, it)| it.clone())
     }
 
+    /// Returns the open versions of the offers that are followed.
+    #[doc(hidden)]
+    pub fn followed_offers(&self) -> impl Iterator<Item = EntryId> {
+        self.followed.in_pool.iter().filter(|it| !it.paths.is_empty()).filter_map(|it| it.open_version(self.peer()))
+    }
+
     /// Returns the terms on which changes to the files of an own offer may go out.
     #[doc(hidden)]
     pub fn following(&self, id: EntryId) -> Option<&Following> {

@@ -91,7 +91,7 @@ impl Mirror {
         let mut held = BTreeMap::new();
         let offers = if self.limit.is_some() { peer.offers() } else { Vec::new() };
         let (mut candidates, mut by_root) = (Vec::new(), BTreeMap::new());
-        let is_own = |root| offers.iter().any(|(id, it)| peer.serves_offer(*id) && it.manifest_root == root);
+        let is_own = |root| peer.open_offers_of(root).any(|id| peer.serves_offer(id));
         // After a restore, or when a read finds damage, a finished download has nothing to serve.
         let finished =
             BTreeSet::from_iter(records.iter().filter(|(_, it)| it.state == RecordState::Finished).map(|it| it.0));
@@ -172,7 +172,8 @@ impl Mirror {
         self.evicted.extend(&plan.evict);
         self.evicted.retain(|root| {
             !plan.fetch.contains(root)
-                && (self.on_disk.contains(root) || offers.iter().any(|(_, it)| it.manifest_root == *root))
+                && (self.on_disk.contains(root)
+                    || (self.limit.is_some() && peer.open_offers_of(*root).next().is_some()))
         });
 
         let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();

@@ -6,7 +6,7 @@ use super::caller::Caller;
 use super::machine::Pending;
 use super::open::OpenPool;
 use super::view;
-use crate::api::{ApiError, ErrorCode, Event, ModerationRequest, ModerationView, Reply};
+use crate::api::{ApiError, ErrorCode, ModerationRequest, ModerationView, Reply};
 use crate::home::ignored::{IgnoredPeople, People};
 
 /// The most people on one list, so that a reply fits in a line.
@@ -47,12 +47,9 @@ impl OpenPool {
     ) -> Result<(), ApiError> {
         let mut people = self.home.ignored_people()?;
         change_list(self.peer(), list(&mut people), person.trim().trim_start_matches('@'), on)?;
-        let by_account = people.by_account();
-        self.home.save_ignored_people(people)?;
-        self.submit(Command::Ignore(by_account), Caller::nobody());
-        // Front ends read the history and the offers again.
-        self.clients.publish(Event::Skipped { count: 0 });
-        Ok(())
+        self.home.change_shared_settings(self.now_ms(), || self.home.save_ignored_people(people))?;
+        self.share_settings();
+        self.apply_ignored()
     }
 }
 

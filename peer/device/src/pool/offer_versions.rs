@@ -152,11 +152,19 @@ pub(super) fn past_offers(
     all_offers(peer).filter(matches).map(move |(id, offer)| {
         next_message = newer.by_ref().take_while(|it| *it != id).filter(is_message).last().or(next_message);
         let next_message = Some(next_message.map(view::message_id).unwrap_or_default());
-        let next = peer.next_version(id).and_then(|next| peer.log().offer(next));
-        let offer = view::offer_view(peer, id, offer, now_ms);
-        let replaced_by = next.map(|next| next.manifest_root.to_string());
-        PastOffer { at_ms: offer.at_ms, offer, open: is_open(peer, id), replaced_by, next_message }
+        PastOffer { next_message, ..past_offer(peer, id, offer, now_ms) }
     })
+}
+
+pub(super) fn past_offer(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u64) -> PastOffer {
+    let next = peer.next_version(id).and_then(|next| peer.log().offer(next));
+    let offer = view::offer_view(peer, id, offer, now_ms);
+    let replaced_by = next.map(|next| next.manifest_root.to_string());
+    PastOffer { at_ms: offer.at_ms, offer, open: is_open(peer, id), replaced_by, next_message: None }
+}
+
+pub(super) fn is_shown(peer: &Peer, id: EntryId) -> bool {
+    !peer.log().is_retracted(peer.directory(), id) && !view::is_blocked(peer, id) && !peer.log().awaits_expiry(id)
 }
 
 /// Returns the offers that the log still has, newest first.

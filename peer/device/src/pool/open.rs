@@ -185,6 +185,7 @@ impl OpenPool {
         open.input(Input::Commits(commits));
         open.submit(Command::Keep(keep), Caller::nobody());
         open.submit(Command::Ignore(ignored), Caller::nobody());
+        open.share_settings();
         open.apply_rate_limits();
         open.remember_offer_roots();
         open.copy_late_marks();
@@ -199,6 +200,7 @@ impl OpenPool {
             return Ok(keep);
         }
         self.recheck_wait();
+        self.share_settings();
         if self.machine.peer.ledger().is_none()
             && !commits.is_empty()
             && let Some(secrets) = load_ledger_secrets(&self.home, self.pool)?
@@ -278,6 +280,7 @@ impl OpenPool {
                 break;
             }
         }
+        self.take_shared_settings();
         self.warn_of_expired_unsent();
         self.report_unreachable();
         // Marks and edits of messages have changed, so front ends read the history again.

@@ -35,7 +35,10 @@ impl OpenPool {
 
     /// Like [`transfers::offer_command`], with the caption and thumbnails of the caller's request.
     pub fn offer_command(&self, caller: &Caller, manifest: Manifest, to: Option<Recipient>) -> Command {
-        match (transfers::offer_command(manifest, to), self.held_preview(caller)) {
+        // Every release lets an offer with a preview expire like a message. A followed one lasts while it is followed.
+        let expires = !caller.is_nobody() && self.wanted_following(caller).is_none() && to.is_none();
+        let empty = expires.then(OfferPreview::default);
+        match (transfers::offer_command(manifest, to), self.held_preview(caller).or(empty.as_ref())) {
             (
                 Command::Offer { manifest, name }
                 | Command::Whisper { what: WhisperContent::Files { manifest, name }, .. },
@@ -51,7 +54,7 @@ impl OpenPool {
     }
 }
 
-/// Returns `None` for an empty preview, so that the offer does not expire.
+/// Returns `None` for an empty preview.
 fn validate(preview: &Preview) -> Result<Option<OfferPreview>, ApiError> {
     let caption = normalize_text(&preview.caption)?.trim().to_owned();
     if caption.is_empty() && preview.thumbnails.is_empty() {

@@ -12,6 +12,7 @@ use rockpool_trust::AccountKeys;
 use super::machine::{Machine, Pending};
 use super::naming::find_message;
 use super::{conversation, view};
+use crate::api::queries::{Answer, Query};
 use crate::api::{ApiError, MessageView, Reply, Search};
 use crate::home::{DeviceSecret, Home, random};
 
@@ -107,6 +108,11 @@ impl StoredPool {
             Vec::from_iter(super::offer_versions::past_offers(self.peer(), words, from, self.machine.now_ms()));
         found.reverse();
         found
+    }
+
+    #[doc(hidden)]
+    pub fn query(&self, query: &Query) -> Result<Answer, ApiError> {
+        super::queries::answer(self.peer(), query, self.machine.now_ms())
     }
 
     fn peer(&self) -> &Peer {

@@ -17,9 +17,6 @@ use super::view;
 use crate::api::{AcceptedDevice, ApiError, ErrorCode, Reply, TransferSettingsView};
 use crate::home::transfers::{AcceptRule, TransferSettings};
 
-/// The lowest rate limit. Below it, one frame takes so long that a receiver gives up on its seeder.
-const RATE_BYTES_PER_SECOND_MIN: u64 = 32_000;
-
 impl OpenPool {
     pub(super) fn transfer_settings_reply(&self) -> Reply {
         let accepted = self.accept_rules().into_iter().map(|(device, rule)| AcceptedDevice {
@@ -27,23 +24,12 @@ impl OpenPool {
             to: rule.to,
             max_bytes: rule.max_bytes,
         });
-        Reply::TransferSettings(TransferSettingsView {
-            upload_bytes_per_second: self.transfer_settings.upload_bytes_per_second.map(NonZeroU64::get),
-            download_bytes_per_second: self.transfer_settings.download_bytes_per_second.map(NonZeroU64::get),
-            relays_files: !self.transfer_settings.refuses_to_relay,
-            accepted: accepted.collect(),
-        })
+        Reply::TransferSettings(TransferSettingsView { accepted: accepted.collect(), ..self.transfer_settings.view() })
     }
 
     pub(super) fn limit_rates(&mut self, upload: Option<u64>, download: Option<u64>) -> Result<Reply, ApiError> {
-        if [upload, download].into_iter().flatten().any(|rate| (1..RATE_BYTES_PER_SECOND_MIN).contains(&rate)) {
-            let text = format!("the lowest limit is {} kB per second", RATE_BYTES_PER_SECOND_MIN / 1_000);
-            return Err(ApiError::new(ErrorCode::Invalid, text));
-        }
-        self.change_transfer_settings(|it| {
-            it.upload_bytes_per_second = upload.map_or(it.upload_bytes_per_second, NonZeroU64::new);
-            it.download_bytes_per_second = download.map_or(it.download_bytes_per_second, NonZeroU64::new);
-        })?;
+        let changed = self.transfer_settings.clone().with_rates(upload, download)?;
+        self.change_transfer_settings(|it| *it = changed)?;
         self.apply_rate_limits();
         Ok(self.transfer_settings_reply())
     }
@@ -146,8 +132,7 @@ impl OpenPool {
     #[doc(hidden)]
     pub fn last_offer_of(&self, root: Root) -> Option<EntryId> {
         let log = self.peer().log();
-        log.before(None)
-            .find(|id| log.offer(*id).is_some_and(|it| it.manifest_root == root) && log.whisper_info(*id).is_none())
+        log.offers_of(root).filter(|id| log.whisper_info(*id).is_none()).max_by_key(|id| log.place(*id))
     }
 
     /// Returns whether a mirror must keep nothing of an offer, not even in the trash.

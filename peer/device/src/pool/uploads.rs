@@ -22,9 +22,11 @@ impl OpenPool {
         let uploads = peer.uploads(self.machine.time());
         let mut listed: Vec<(EntryId, &FileOffer)> = view::open_offers(peer);
         listed.retain(|(id, _)| id.device == peer.device_id());
+        let mut roots = std::collections::BTreeSet::from_iter(listed.iter().map(|(_, offer)| offer.manifest_root));
         for (root, _) in uploads.iter().filter(|(_, it)| it.sent_bytes > 0 || it.state == UploadState::Fetching) {
-            if listed.iter().all(|(_, offer)| offer.manifest_root != *root) {
-                listed.extend(offer_versions::all_offers(peer).find(|(_, offer)| offer.manifest_root == *root));
+            if roots.insert(*root) {
+                let id = peer.log().offers_of(*root).find(|id| offer_versions::is_shown(peer, *id));
+                listed.extend(id.and_then(|id| Some((id, peer.log().offer(id)?))));
             }
         }
         let followed = Vec::from_iter(

@@ -1,6 +1,6 @@
 //! Converts devices, messages and offers to their local API views.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_peer_core::names::{sanitize_file_name, sanitize_for_display};
 use rockpool_peer_core::{self as core, EntryId, FileOffer, Ignore, Kind, Message, Peer, Recipient, Root, StoredEntry};
@@ -14,6 +14,19 @@ use crate::api::{DeliveryState, DeliveryView, MessageMetadata, MessageRef, Offer
 const REACTORS_NAMED_MAX: usize = 5;
 /// The maximum number of members named as having or having read a message.
 const READERS_NAMED_MAX: usize = 5;
+
+/// Returns the first items that fit in half an API reply line, and at least one.
+pub(super) fn first_that_fit<T: serde::Serialize>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let (mut bytes, mut listed) = (0, Vec::new());
+    for item in items {
+        bytes += serde_json::to_vec(&item).map_or(0, |text| text.len());
+        if bytes > crate::api::LINE_BYTES_MAX / 2 && !listed.is_empty() {
+            break;
+        }
+        listed.push(item);
+    }
+    listed
+}
 
 /// Formats an entry id as the API's message id.
 pub(super) fn message_id(id: EntryId) -> String {
@@ -94,7 +107,7 @@ pub(super) fn message_by_id(peer: &Peer, id: EntryId, now_ms: u64) -> Option<Mes
     message_view(peer, &*peer.log().entry(id)?, now_ms)
 }
 
-/// Like [`message_by_id`], but also returns a file offer, as a message whose text is the offer's name.
+/// Like [`message_by_id`], but also returns a file offer, as a message whose text is the offer's name or its edited caption.
 pub(super) fn message_or_offer(peer: &Peer, id: EntryId, now_ms: u64) -> Option<MessageView> {
     message_by_id(peer, id, now_ms).or_else(|| {
         let said = peer.offer_as_message(id).filter(|_| !is_blocked(peer, id))?;
@@ -104,17 +117,21 @@ pub(super) fn message_or_offer(peer: &Peer, id: EntryId, now_ms: u64) -> Option<
             at_ms: peer.log().entry(id)?.shown_ms(now_ms),
             retracted: false,
             marks: Box::new(message_metadata(peer, id, &said)),
-            text: sanitize_file_name(peer.log().offer(id)?.name.as_bytes()),
+            text: if said.edited { said.text.text } else { sanitize_file_name(peer.log().offer(id)?.name.as_bytes()) },
             gap_before: false,
         })
     })
 }
 
 fn offer_metadata(peer: &Peer, id: EntryId) -> OfferMetadata {
-    let said = peer.offer_as_message(id).unwrap_or_default();
-    let MessageMetadata { short_id, reactions, muted, .. } = message_metadata(peer, id, &said);
-    let thumbnails = peer.log().offer_preview(peer.directory(), id).map_or(0, |preview| preview.thumbnails().len());
-    OfferMetadata { message: message_id(id), short_id, caption: said.text.text, thumbnails, reactions, muted }
+    let mut said = peer.offer_as_message(id).unwrap_or_default();
+    let preview = peer.log().offer_preview(peer.directory(), id).unwrap_or_default();
+    // As in a text, an edit mentions nobody.
+    said.text.tagged = super::mentions::mentioned_accounts(peer, preview.caption());
+    let MessageMetadata { short_id, reactions, muted, mentions, mentions_me, edited, delivery, .. } =
+        message_metadata(peer, id, &said);
+    let (message, caption, thumbnails) = (message_id(id), said.text.text, preview.thumbnails().len());
+    OfferMetadata { message, short_id, caption, thumbnails, reactions, muted, mentions, mentions_me, edited, delivery }
 }
 
 fn message_metadata(peer: &Peer, id: EntryId, message: &Message) -> MessageMetadata {
@@ -223,11 +240,12 @@ pub fn find_offer_to_get<'a>(peer: &'a Peer, id: &str) -> Result<(EntryId, &'a F
 }
 
 fn offers_matching(peer: &Peer, counts: impl Fn(EntryId) -> bool) -> Vec<(EntryId, &FileOffer)> {
-    let mut offers: Vec<(EntryId, &FileOffer)> = Vec::new();
+    let (mut offers, mut positions) = (Vec::<(EntryId, &FileOffer)>::new(), BTreeMap::new());
     let recipient = |id| peer.log().whisper_info(id).map(|whisper| whisper.to);
     let is_shown = |id| counts(id) && !is_blocked(peer, id) && !peer.log().awaits_expiry(id);
     for (id, offer) in peer.offers().into_iter().filter(|(id, _)| is_shown(*id)) {
-        match offers.iter_mut().find(|(_, known)| known.manifest_root == offer.manifest_root) {
+        let position = *positions.entry(offer.manifest_root).or_insert(offers.len());
+        match offers.get_mut(position) {
             // Offering the same files to the same people again replaces the caption.
             Some(known) if known.0.device == id.device && recipient(known.0) == recipient(id) => *known = (id, offer),
             Some(known) if known.0.device == peer.device_id() => {}
@@ -244,8 +262,20 @@ fn offers_matching(peer: &Peer, counts: impl Fn(EntryId) -> bool) -> Vec<(EntryI
     offers
 }
 
-/// Finds the one open offer whose id has the given prefix.
+/// Finds the one open offer whose id has the given prefix, or that has this name if it could not be an id.
 pub fn find_offer<'a>(peer: &'a Peer, beginning: &str) -> Result<(EntryId, &'a FileOffer), ApiError> {
+    if !beginning.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        match rockpool_text::best_matches(beginning.trim_end_matches('/'), open_offers(peer), |(_, it)| &it.name)[..] {
+            [] => {}
+            [only] => return Ok(only),
+            _ => {
+                return Err(ApiError::new(
+                    ErrorCode::Ambiguous,
+                    format!("several offers are called {beginning:?}: give the id"),
+                ));
+            }
+        }
+    }
     let wanted = beginning.to_ascii_lowercase();
     let matching =
         open_offers(peer).into_iter().filter(|(_, offer)| offer.manifest_root.to_string().starts_with(&wanted));
@@ -264,11 +294,7 @@ pub fn find_offer<'a>(peer: &'a Peer, beginning: &str) -> Result<(EntryId, &'a F
 
 /// Returns this device's entries that offer the given content.
 pub fn own_offers_of(peer: &Peer, root: Root) -> Vec<EntryId> {
-    let offers = peer.offers().into_iter();
-    offers
-        .filter(|(id, offer)| id.device == peer.device_id() && offer.manifest_root == root)
-        .map(|(id, _)| id)
-        .collect()
+    peer.open_offers_of(root).filter(|id| id.device == peer.device_id()).collect()
 }
 
 #[cfg(test)]

@@ -36,6 +36,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::{Semaphore, mpsc};
 
+use crate::api::queries::{Answer, Query};
 use crate::api::{ApiError, ErrorCode, LINE_BYTES_MAX};
 use crate::client::Cluster;
 use crate::home::Home;
@@ -75,6 +76,11 @@ pub trait Host: Send + Sync {
     async fn open(&self, pool: PoolId, name: &str) -> Result<(), ApiError>;
     /// Passes a call to the open pool, or fails it with `Unavailable`.
     async fn call(&self, call: Call);
+    /// Puts a query to the open pool.
+    #[doc(hidden)]
+    async fn query(&self, _: Query) -> Result<Answer, ApiError> {
+        Err(ApiError::new(ErrorCode::Invalid, "this host answers no queries"))
+    }
     /// Runs diagnostics on the device and its network. Returns a serialized [`diagnostics::Report`], or in a tab
     /// [`diagnostics::TabMeasurements`].
     async fn doctor(&self) -> Result<Value, ApiError>;
@@ -87,6 +93,7 @@ enum ServerRequest {
     Pools(pools::Request),
     People(people::Request),
     Security(security::Request),
+    Query(Query),
 }
 
 /// Serves the API requests of one web page until its request or reply channel closes.
@@ -138,6 +145,7 @@ async fn dispatch_request(context: RequestContext, request: ServerRequest) {
         ServerRequest::Pools(request) => Box::pin(pools::answer(&context, request)).await,
         ServerRequest::People(request) => Box::pin(people::handle_request(&context, request)).await,
         ServerRequest::Security(request) => Box::pin(security::handle_request(&context, request)).await,
+        ServerRequest::Query(query) => context.host.query(query).await.map(reply::ServerReply::Answer),
     };
     context.send_line(answer.map_or_else(ServerReplyBody::Error, ServerReplyBody::Ok)).await;
 }

@@ -51,6 +51,8 @@ pub(super) enum ServerEvent {
 pub(super) enum ServerReply {
     Done,
     Value(ServerValue),
+    #[serde(untagged)]
+    Answer(crate::api::queries::Answer),
 }
 
 /// The result of a request. Untagged, since the request implies the variant.

@@ -61,6 +61,7 @@ fn format(declaration: &str) -> String {
 fn generated_file_is_current() {
     let mut all = Declarations { config: Config::new().with_large_int("number"), by_name: BTreeMap::new() };
     all.visit::<Request>();
+    all.visit::<crate::api::queries::Query>();
     all.visit::<ControlLine>();
     all.visit::<ReplyLine>();
     all.visit::<account::Request>();

@@ -1,6 +1,7 @@
 //! Tests with several daemons in one process, using real links on loopback and a fake cluster.
 
 mod accepting;
+mod attachments;
 mod backup;
 mod chat;
 mod damaged_home;

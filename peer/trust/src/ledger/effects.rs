@@ -83,6 +83,7 @@ impl Ledger {
         }
         if self.owners.insert(device, me).is_none() {
             self.person_mut(me).devices.push(commit.device.clone());
+            self.first_commits.insert(device, now.epoch);
         }
         self.person_mut(me).bytes += commit.wire_bytes() as u64;
         self.bytes += commit.wire_bytes() as u64;
@@ -154,6 +155,7 @@ impl Ledger {
                 for device in person.devices.iter().filter(|device| **device != commit.device) {
                     person.revoked.entry(device.device_id()).or_insert(before.left.unwrap_or(now));
                 }
+                self.key_changes.insert(account, now.epoch);
                 changes.push(LedgerChange::KeyChanged(account));
             }
         }

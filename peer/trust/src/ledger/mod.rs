@@ -154,6 +154,8 @@ pub struct Ledger {
     allows_relay: bool,
     people: BTreeMap<AccountId, Person>,
     owners: BTreeMap<DeviceId, AccountId>,
+    first_commits: BTreeMap<DeviceId, Epoch>,
+    key_changes: BTreeMap<AccountId, Epoch>,
     invites: BTreeMap<InviteId, Invite>,
     proposals: BTreeMap<Epoch, Proposal>,
     announcements: Vec<Announcement>,
@@ -189,6 +191,8 @@ impl Ledger {
             allows_relay: true,
             people: BTreeMap::new(),
             owners: BTreeMap::new(),
+            first_commits: BTreeMap::new(),
+            key_changes: BTreeMap::new(),
             invites: BTreeMap::new(),
             proposals: BTreeMap::new(),
             announcements: Vec::new(),
@@ -381,6 +385,23 @@ impl Ledger {
     /// Returns the person whose account introduced a device.
     pub fn owner_of(&self, device: DeviceId) -> Option<&Person> {
         self.people.get(self.owners.get(&device)?)
+    }
+
+    #[doc(hidden)]
+    pub fn account_of(&self, device: DeviceId) -> Option<AccountId> {
+        self.owners.get(&device).copied()
+    }
+
+    /// Returns the epoch that introduced a device; 0 for one that is older than the ledger.
+    #[doc(hidden)]
+    pub fn introduced_in(&self, device: DeviceId) -> Epoch {
+        self.first_commits.get(&device).copied().unwrap_or(Epoch(0))
+    }
+
+    /// Returns the epoch in which an account last joined with another key; 0 if it never has.
+    #[doc(hidden)]
+    pub fn key_changed_in(&self, account: AccountId) -> Epoch {
+        self.key_changes.get(&account).copied().unwrap_or(Epoch(0))
     }
 
     /// Returns whether a device belongs to a current member and is not revoked.

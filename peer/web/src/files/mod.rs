@@ -140,6 +140,10 @@ impl Files {
         self.finished.keys().filter_map(|root| self.downloads.manager().record(*root)?.seedable().cloned()).collect()
     }
 
+    pub(crate) fn serve_whispered(&self, open: &mut OpenPool) {
+        self.downloads.serve_whispered(open, |root| self.finished.contains_key(&root));
+    }
+
     pub(crate) fn share_file_times(&mut self, open: &mut OpenPool) {
         if self.pending_offers.is_empty() {
             self.file_times.submit(open);

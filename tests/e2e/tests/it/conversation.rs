@@ -77,7 +77,7 @@ fn whispered_messages_and_files_are_relayed_without_trace_on_the_relay() -> Resu
     bob.must(&["close"])?;
     let mut at_bob = bob.open(POOL)?;
     at_bob.wait_linked("ann")?;
-    assert_eq!(bob.must(&["offers"])?[0]["seeders"], 1, "Bob serves it to nobody, also after a restart");
+    assert_eq!(bob.must(&["offers"])?[0]["seeders"], 2, "Bob holds it for Ann's devices, also after a restart");
     assert_eq!((message_texts(&eve, &["history"])?, eve.must(&["offers"])?), (vec!["bye".into()], json!([])));
     assert_eq!(eve.run(&["get", field(&offer, "id")])?.code, Some(3));
     let found = Command::new("grep").args(["-rlF", WHISPER_TEXT, "."]).current_dir(folder.path()).output()?;
@@ -90,6 +90,25 @@ fn whispered_messages_and_files_are_relayed_without_trace_on_the_relay() -> Resu
     ann.must(&["retract", field(&said, "id")])?;
     assert_eq!(wait_for_event(&mut at_bob, "retracted")?["message"], said["id"]);
     assert_eq!(message_texts(&bob, &["history"])?, ["bye", "agreed"]);
+    Ok(())
+}
+
+#[test]
+fn files_of_one_whisper_are_not_served_for_another_persons_whisper_of_the_same() -> Result<()> {
+    let (folder, _cluster, [ann, bob, eve]) = start_pool_with_users(["ann", "bob", "eve"])?;
+    let [file, to] = ["a.txt", "in"].map(|name| folder.path().join(name).to_string_lossy().into_owned());
+    std::fs::write(&file, "the same")?;
+    for (author, own_copies) in [(&ann, 1), (&eve, 0)] {
+        let mut open = [author.open(POOL)?, bob.open(POOL)?];
+        open[0].wait_linked("bob")?;
+        let offer = author.must(&["whisper", "bob", "--file", &file])?;
+        wait_for_event(&mut open[1], "offer")?;
+        bob.must(&["get", field(&offer, "id"), "--to", &to])?;
+        [author, &bob].into_iter().try_for_each(|device| device.must(&["close"]).map(drop))?;
+        let _alone = bob.open(POOL)?;
+        assert_eq!(bob.must(&["offers"])?[0]["seeders"], own_copies);
+        bob.must(&["close"])?;
+    }
     Ok(())
 }
 

@@ -357,3 +357,44 @@ fn suspended_carrier_and_the_mailbox_of_a_former_pool_are_considered() -> Result
     assert_eq!(cat.must_with(&["account", "delete", "--password-file", "-"], PASSWORD)?["undelivered"], 1);
     Ok(())
 }
+
+#[test]
+fn whispers_and_blocks_reach_a_linked_device_that_meets_nobody_after_all_logins_have_lapsed() -> Result<()> {
+    let fixture = Fixture::new("on", &[])?;
+    let [ann, bob, _] = &fixture.people;
+    let new_device = |name| Device::new(fixture.folder.path(), name, &fixture.node.address()?);
+    let lapse = "UPDATE meta.sessions SET access_expires_at = created_at, refresh_expires_at = created_at";
+    fixture.visit(bob, &[], &[&["whisper", "ann", "one"], &["block", "cat"], &["privacy", "--typing", "off"]])?;
+    fixture.visit(ann, &["one"], &[&["whisper", "bob", "two"]])?;
+    let phone = new_device("phone")?;
+    phone.link(bob)?;
+    fixture.visit(&phone, &[], &[&["say", "new"]])?;
+    fixture.sql(lapse)?;
+    let all = ["one", "two", "new"];
+    [bob, ann].into_iter().try_for_each(|device| fixture.visit(device, &all, &[]).map(drop))?;
+    let shown = fixture.visit(&phone, &all, &[&["block"], &["privacy"]])?;
+    assert_eq!((&shown[0]["blocked"], &shown[1]["typing"]), (&json!(["cat"]), &json!(false)));
+    Ok(())
+}
+
+#[test]
+fn commands_do_without_what_they_can_tell_themselves() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [ann, bob, _] = &fixture.people;
+    bob.must(&["limit", "--up", "2MB"])?;
+    let mut open = [ann.open(POOL)?, bob.open(POOL)?];
+    assert_eq!(bob.must(&["open", "--detach"])?["pool"], POOL);
+    assert_eq!(bob.must(&["limit"])?["upload_bytes_per_second"], 2_000_000);
+
+    open[0].wait_linked("bob")?;
+    ann.must_with(&["whisper", "bob", "--file", "-"], "piped")?;
+    let to = fixture.folder.path().join("in");
+    wait_until("the offer", DEADLINE, || bob.must(&["get", "stdin", "--to", &to.to_string_lossy()]).ok())?;
+    assert_eq!(std::fs::read_to_string(to.join("stdin"))?, "piped");
+
+    bob.must(&["mirror", POOL, "--disk", "1MB"])?;
+    ann.must(&["pool", "remove", POOL, "bob", "--yes"])?;
+    open[1].process.wait(DEADLINE * TIMEOUT_FACTOR)?;
+    assert!(bob.must(&["mirror", POOL, "--off"])?["disk_bytes"].is_null());
+    Ok(())
+}

@@ -142,15 +142,20 @@ impl World {
         let Some(stored) = self.devices[reader].pool_states.get(&pool) else { return false };
         let body_key = [&entry.id.device.0[..], &entry.id.counter.to_be_bytes()].concat();
         let epoch_key = [b"k".as_slice(), &entry.header.group_epoch.to_be_bytes()].concat();
+        let is_inline =
+            |disk: &Disk| matches!(entry.body, Body::FileOffer(_)) && disk.contains_entry(&entry.to_wire().body);
         let holds = |disk: &Disk| {
             disk.contains_entry(&entry.to_wire().signature)
-                && (has_record(disk, Table::Bodies, &body_key) || self.may_be_retracted(pool, entry.id))
+                && (has_record(disk, Table::Bodies, &body_key) || is_inline(disk) || self.may_be_retracted(pool, entry.id))
                 // A restored cluster can make a device retire a key, which is then stored under a longer name.
                 && (entry.header.group_epoch == 0 || has_record(disk, Table::Ledger, &epoch_key))
         };
+        let was_given_key =
+            |disk| has_record(disk, Table::Kept, &[b"whisper-key/".as_slice(), &entry.id.device.0].concat());
         let decrypts = || match &entry.body {
             Body::Envelope(sealed) => {
                 Whisper::open(pool_id(pool), entry.id, &self.people.person(reader).exchange, sealed).is_some()
+                    || [&stored.disk].into_iter().chain(self.checks.marks.former_disks.get(&reader)).any(was_given_key)
             }
             _ => true,
         };

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use rockpool_device::api::queries::{Answer, Query, TimelineItem, TimelineStart};
 use rockpool_device::api::{DownloadState, ErrorCode, Reply};
 use serde_json::{Value, json};
 
@@ -250,11 +251,14 @@ impl Play<'_> {
             self.world.inject(device, Fault::Clock { ahead_ms: 0 });
             self.model.devices[device].clock_ahead_ms = 0;
             self.open(device, true)?;
+        }
+        self.world.wait(MOMENT * 2)?;
+        self.eventually(20, Play::check_people)?;
+        for device in Vec::from_iter(self.sights.keys().copied()) {
             for person in self.sights.get(&device).map(|sight| sight.blocked.clone()).unwrap_or_default() {
                 self.ask(device, json!({ "kind": "moderation", "what": "block", "person": person, "on": false }))?;
             }
         }
-        self.world.wait(MOMENT * 2)?;
         self.eventually(20, |play| {
             play.check()?;
             for (device, holder) in play.model.devices.iter().enumerate() {
@@ -269,8 +273,39 @@ impl Play<'_> {
             play.model.check_mail_arrived(play.world.now_ms(), &play.sights)?;
             Vec::from_iter(play.sights.keys().copied())
                 .into_iter()
-                .try_for_each(|device| play.check_downloads_rest(device))
+                .try_for_each(|device| play.check_downloads_rest(device).and_then(|()| play.check_timeline(device)))
         })
+    }
+
+    /// Checks that each person's devices have the same settings and read positions.
+    fn check_people(&mut self) -> Result<()> {
+        let mut states = BTreeMap::<Person, (Device, String)>::new();
+        for device in 0..self.model.devices.len() {
+            if !self.look(device)? {
+                continue;
+            }
+            let privacy = self.query(device, json!({ "kind": "privacy" }))?;
+            let threads = [None].into_iter().chain(NAMES.map(|name| Some(name.to_owned())));
+            let positions =
+                Vec::from_iter(threads.map(|with| match self.world.query(device, &Query::ReadPosition { with }) {
+                    Ok(Answer::ReadPosition(Some(position))) => position.id,
+                    _ => String::new(),
+                }));
+            let state = format!("{:?} {privacy:?} {positions:?}", self.sights[&device].blocked);
+            let (first, expected) = states.entry(self.model.devices[device].person).or_insert((device, state.clone()));
+            ensure!(*expected == state, "rule 6: d{first} has {expected}, but d{device} has {state}");
+        }
+        Ok(())
+    }
+
+    /// Checks that the timeline has the messages of the history, in the same order.
+    fn check_timeline(&mut self, device: Device) -> Result<()> {
+        self.look(device)?;
+        let query = Query::Timeline { start: TimelineStart::SinceMs(0), limit: 1_000, only_offers: false };
+        let Answer::Timeline(items) = self.world.query(device, &query)? else { bail!("another kind of answer") };
+        let ids = items.iter().filter(|it| matches!(it, TimelineItem::Message(_))).map(TimelineItem::id);
+        ensure!(ids.eq(self.sights[&device].messages.iter().map(|it| &it.id)), "rule 4: d{device} has two histories");
+        Ok(())
     }
 
     fn check_downloads_rest(&mut self, device: Device) -> Result<()> {

@@ -22,7 +22,7 @@ impl Play<'_> {
                 json!({ "kind": "whisper", "to": NAMES[other], "text": self.add_post(device, Some(other))?.to_string() })
             }
             (Talk::Block, _) => {
-                self.model.devices[device].has_unseen_posts = true;
+                self.model.people[me].has_blocked = true;
                 json!({ "kind": "moderation", "what": "block", "person": NAMES[other], "on": choice < 80 })
             }
             (Talk::Trifle, target) => trifle(target.map(|(id, _)| id).unwrap_or_default(), choice),

@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::FutureExt;
 use parking_lot::Mutex;
+use rockpool_device::api::queries::{Answer, Query};
 use rockpool_device::api::{ApiError, Reply, ReplyBody};
 use rockpool_device::pool::{Call, Caller, Environment, caller};
 use rockpool_peer::daemon::stepped::SteppedDaemon;
@@ -181,6 +182,10 @@ impl World for Simulated<'_> {
         }
         self.stop(device);
         Ok(())
+    }
+
+    fn query(&mut self, device: Device, query: &Query) -> Result<Answer> {
+        Ok(self.daemons.get(&device).ok_or_else(|| anyhow::anyhow!("d{device} is closed"))?.query(query)?)
     }
 
     fn request(&mut self, device: Device, request: &Value) -> Result<Option<Result<Reply, ApiError>>> {

@@ -3,15 +3,15 @@
 use super::*;
 
 #[test]
-fn open_offers_of_one_device_are_bounded() {
+fn a_device_has_any_number_of_open_offers() {
     let directory = directory(&[1]);
     let mut log = empty_log(1);
-    for n in 0..limits::OFFERS_PER_DEVICE_MAX as u64 + 10 {
+    for n in 0..1_000 {
         log.append(&keys(1), &directory, n, Body::FileOffer(offer(n)));
     }
     let offers = log.offers(&directory);
-    assert_eq!(offers.len(), limits::OFFERS_PER_DEVICE_MAX);
-    assert_eq!(offers.last().unwrap().1.name, "265");
+    assert_eq!(offers.len(), 1_000);
+    assert_eq!(offers.last().unwrap().1.name, "999");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use rockpool_proto::DeviceId;
-use rockpool_proto::peer::v1 as wire;
+use rockpool_proto::internal::peer::v1 as wire;
 
 use super::ranges::Ranges;
 use super::receipt::Receipt;
@@ -119,10 +119,11 @@ fn scan(receipt: &mut Receipt, log: &MessageLog, author: DeviceId, first: u64) {
         if log.may_confirm(id) {
             receipt.stored.insert(counter, counter);
         }
-        if log.is_opened_whisper(id) && receipt.first_whisper.is_none_or(|known| counter < known) {
+        if log.has_slot_in(id) && receipt.first_whisper.is_none_or(|known| counter < known) {
             receipt.first_whisper = Some(counter);
         }
     }
     receipt.stored.trim();
+    receipt.last_handover = Some(log.last_handover_of(author).unwrap_or(0));
     receipt.move_head_to_end(log, author);
 }

@@ -36,6 +36,7 @@ use crate::common::record::Record;
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, Kind, StoredEntry};
 use crate::log::{Ignore, MessageLog};
+use crate::network::capabilities::Features;
 
 /// The limit on receipts accepted from one device. The burst covers all that a new neighbour may have.
 const RECEIPT_RATE: Rate = Rate::per_second(2 * RECEIPTS_CARRIED_MAX as u64, 100);
@@ -103,7 +104,7 @@ impl DeliveryMarks {
             Body::Retract(target) if target.device == entry.id.device && log.may_hold_text(target) => {
                 self.issuer.invalidate(target);
             }
-            _ if log.needs_receipt(entry.id) => self.issuer.invalidate(entry.id),
+            _ if log.needs_receipt(entry.id) || entry.handover.is_some() => self.issuer.invalidate(entry.id),
             _ => {}
         }
     }
@@ -161,8 +162,8 @@ impl DeliveryMarks {
     pub(super) fn handle_heads(&mut self, ctx: &mut DeliveryContext<'_>, from: DeviceId, heads: &[(DeviceId, u64)]) {
         let own = heads.iter().find(|(author, _)| *author == ctx.log.local_device_id());
         let Some((_, counter)) = own else { return };
-        let sends_receipts = ctx.connection.sender.links.receipt_neighbours().any(|device| device == from);
-        self.tracker.handle_claim(ctx.log, from, *counter, sends_receipts);
+        let features = ctx.connection.sender.links.capabilities(from).map_or(Features(0), |it| it.features);
+        self.tracker.handle_claim(ctx.log, from, *counter, features);
     }
 
     /// Applies the receipts for this device, and carries the sender's own for other authors. An invalid one is

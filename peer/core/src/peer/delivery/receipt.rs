@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use rockpool_proto::internal::peer::v1 as wire;
 use rockpool_proto::limits::RECEIPT_RANGES_MAX;
-use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_seal::Key;
 use rockpool_trust::identity::SigningContext;
@@ -28,8 +28,11 @@ pub(super) struct Receipt {
     pub(super) head: Option<(u64, EntryHash)>,
     pub(super) stored: Ranges,
     pub(super) read: Ranges,
-    /// The first whisper that the device decrypted. Earlier ones may predate the author's knowledge of the device.
+    /// The first whisper with a slot for the device. Earlier ones may predate the author's knowledge of the device.
     pub(super) first_whisper: Option<u64>,
+    /// The last handover that the device decrypted, which may have let it read earlier whispers; 0 if there is none.
+    /// It is `None` from earlier releases, which also list the offers that they cannot read.
+    pub(super) last_handover: Option<u64>,
 }
 
 impl Receipt {
@@ -54,6 +57,7 @@ impl Receipt {
             stored: self.stored.encode(),
             read: self.read.encode(),
             first_whisper: Some(self.first_whisper.unwrap_or(0)),
+            last_handover: self.last_handover,
         }
     }
 
@@ -65,6 +69,7 @@ impl Receipt {
             stored: Ranges::decode(&content.stored)?.up_to(head),
             read: Ranges::decode(&content.read)?.up_to(head),
             first_whisper: content.first_whisper.filter(|first| (1..=head).contains(first)),
+            last_handover: content.last_handover.filter(|last| *last <= head),
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_proto::DeviceId;
-use rockpool_proto::peer::v1 as wire;
+use rockpool_proto::internal::peer::v1 as wire;
 
 use super::mailed::{MailboxProgress, Mailed};
 use super::ranges::Ranges;
@@ -13,6 +13,7 @@ use crate::api::delivery::{Delivery, DeliveryState, LostCopies};
 use crate::common::record::Record;
 use crate::entry::{EntryId, Kind, Recipient};
 use crate::log::MessageLog;
+use crate::network::capabilities::Features;
 use crate::peer::conversation::Conversation;
 use crate::roster::Member;
 
@@ -37,8 +38,8 @@ impl Reader {
         held
     }
 
-    fn state_of(&self, counter: u64, is_whisper: bool) -> DeliveryState {
-        let can_decrypt = !is_whisper
+    fn state_of(&self, counter: u64, needs_slot: bool) -> DeliveryState {
+        let can_decrypt = !needs_slot
             || (self.confirmed.first_whisper.is_some_and(|first| first <= counter)
                 && self.skipped.is_none_or(|(first, last)| !(first..=last).contains(&counter)));
         match self.confirmed.stored.contains(counter) {
@@ -106,24 +107,29 @@ impl Tracker {
                 known.trim();
             }
             confirmed.first_whisper = confirmed.first_whisper.into_iter().chain(receipt.first_whisper).min();
+            confirmed.last_handover = confirmed.last_handover.max(receipt.last_handover);
         });
     }
 
     /// Handles a device's announced head of our chain. The head has no hash, so it is ignored if it may be on another
     /// branch.
-    pub(super) fn handle_claim(&mut self, log: &MessageLog, reader: DeviceId, head: u64, sends_receipts: bool) {
+    pub(super) fn handle_claim(&mut self, log: &MessageLog, reader: DeviceId, head: u64, features: Features) {
         let device = log.local_device_id();
         if head > log.have_of(device) || log.has_abandoned_own_counter(head) {
             return;
         }
-        if !sends_receipts {
+        if !features.contains(Features::RECEIPTS) {
             return self.change(reader, |known| known.claimed = known.claimed.max(head));
         }
         // Earlier releases send a receipt only for texts, so the head confirms the retractions after the last text.
         let held = self.readers.get(&reader).map(Reader::held).unwrap_or_default();
         let newest = (*log.retained_counters(device).start()..=head).rev().map(|counter| EntryId { device, counter });
-        let tail = newest.take_while(|id| !held.contains(id.counter) && !log.may_hold_text(*id));
-        if tail.clone().any(|id| log.is_retraction(id))
+        let is_offer = |id| !features.contains(Features::OFFER_RECEIPTS) && log.kind(id) == Some(Kind::FileOffer);
+        let tail = newest.take_while(|id| !held.contains(id.counter) && (is_offer(*id) || !log.may_hold_text(*id)));
+        // It does not show that the reader can decrypt an offer, only that it has been passed on.
+        if tail.clone().any(is_offer) {
+            self.change(reader, |known| known.claimed = known.claimed.max(head));
+        } else if tail.clone().any(|id| log.is_retraction(id))
             && let Some(first) = tail.last()
         {
             self.change(reader, |Reader { confirmed, .. }| {
@@ -170,6 +176,7 @@ impl Tracker {
         for Reader { confirmed, claimed, .. } in self.readers.values_mut() {
             (confirmed.stored, confirmed.read) = (confirmed.stored.up_to(last), confirmed.read.up_to(last));
             confirmed.first_whisper.take_if(|whisper| *whisper > last);
+            confirmed.last_handover = confirmed.last_handover.min(Some(last));
             *claimed = last.min(*claimed);
         }
         self.unwritten.extend(self.readers.keys());
@@ -183,6 +190,9 @@ impl Tracker {
         change(reader);
         if *reader != before {
             self.unwritten.insert(device);
+            if reader.confirmed.last_handover != before.confirmed.last_handover {
+                self.unreported.add(&reader.confirmed.stored);
+            }
             self.unreported.add(&reader.held().without(&before.held()));
             self.unreported.add(&reader.confirmed.stored.without(&before.confirmed.stored));
             self.unreported.add(&reader.confirmed.read.without(&before.confirmed.read));
@@ -244,8 +254,13 @@ impl Tracker {
         };
         let readers = self.readers.iter().filter(|(it, _)| is_recipient(**it) || !is_own_revoked(conversation, **it));
         let states = readers.map(|(&device, reader)| {
-            let state = reader.state_of(id.counter, to.is_some()).min(reader.state_of(latest, to.is_some()));
-            (device, if is_recipient(device) { state } else { state.min(DeliveryState::Sent) })
+            let has_key = |counter| {
+                log.has_handed_over(EntryId { counter, ..id }, device, reader.confirmed.last_handover.unwrap_or(0))
+            };
+            let state_of = |counter| reader.state_of(counter, to.is_some() && !has_key(counter));
+            let state = state_of(id.counter).min(state_of(latest));
+            let is_sure = log.kind(id) != Some(Kind::FileOffer) || reader.confirmed.last_handover.is_some();
+            (device, if is_recipient(device) && is_sure { state } else { state.min(DeliveryState::Sent) })
         });
         let devices = Vec::from_iter(states.filter(|(_, state)| *state > DeliveryState::Local));
         let state = match devices.iter().map(|(_, state)| *state).max() {
@@ -275,13 +290,14 @@ impl Tracker {
         let newest_first = (mailbox_counter.saturating_add(1)..=log.chain_length(log.local_device_id())).rev();
         let unsent = newest_first.take_while(|counter| unheld.contains(*counter));
         let device = log.local_device_id();
-        // An offer causes no receipt, so it is known to be unsent only if it follows an unsent entry that would.
-        let first_unsent = unsent.clone().filter(|&counter| log.needs_receipt(EntryId { device, counter })).last();
+        // Earlier releases confirm no offer, so one is known to be unsent only if it follows another unsent entry.
+        let is_confirmed = |id: &EntryId| log.needs_receipt(*id) && log.kind(*id) != Some(Kind::FileOffer);
+        let first_unsent = unsent.clone().map(|counter| EntryId { device, counter }).filter(is_confirmed).last();
         let has_left = |id: &EntryId| {
             id.device != device
                 || !unheld.contains(id.counter)
                 || conversation.is_announced(*id)
-                || (log.kind(*id) == Some(Kind::FileOffer) && first_unsent.is_none_or(|first| id.counter < first))
+                || (log.kind(*id) == Some(Kind::FileOffer) && first_unsent.is_none_or(|first| *id < first))
         };
         retracted_messages(log, unsent).into_iter().filter(has_left).collect()
     }
@@ -322,7 +338,7 @@ impl Tracker {
             let is_kept = |id: &EntryId| conversation.is_announced(*id) && !lost.in_mailbox;
             let messages = own_messages(log, lacked()).into_iter().filter(is_for_member);
             stranded.extend(messages.filter(|id| log.has_body(*id) && !conversation.is_retracted(*id) && !is_kept(id)));
-            // An offer causes no receipt, nor does a fetch from the mailbox.
+            // A fetch from the mailbox causes no receipt, nor does an offer on an earlier release.
             let may_have = |id: &EntryId| {
                 id.device != me
                     || id.counter <= last

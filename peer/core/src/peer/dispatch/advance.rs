@@ -51,6 +51,7 @@ impl Peer {
             self.handle_member_change();
         }
         self.update_lan();
+        self.person.advance(&mut sender!(self), &mut self.log);
         // These steps give each other work: a download wants a link, a link starts a sync, an appended offer is seeded.
         loop {
             // Routing and topology decide which connections the negotiation wants, so they run before its actions.
@@ -159,6 +160,11 @@ impl Peer {
             {
                 // If the queue is full, the entry is queued again after the next start.
                 let _ = self.write_queue.push(None, vouch);
+            }
+            if !self.replication.sync.is_fetching() && self.with_write_queue(WriteQueue::has_room_for_handover) {
+                let conversation = Conversation { membership: &self.membership, log: &self.log };
+                let due = self.person.due_handovers(&self.local, conversation);
+                self.with_write_queue(|queue, ctx| queue.append_handovers(ctx, due));
             }
         }
         let drafts = self.with_write_queue(WriteQueue::take_ready);

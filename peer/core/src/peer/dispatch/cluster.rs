@@ -67,6 +67,7 @@ impl Peer {
     /// Applies removals and vouches, and reports the effects of the entries that are no longer late.
     pub(in crate::peer) fn apply_removals(&mut self) {
         self.witness.invalidate();
+        self.person.invalidate();
         let released = self.membership.apply_removals(&mut self.log).into_iter();
         let controls = released.filter(|id| self.log.kind(*id).is_some_and(|kind| kind.is_control_entry()));
         let entries = Vec::from_iter(controls.filter_map(|id| self.log.entry(id)));

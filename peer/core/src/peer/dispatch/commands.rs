@@ -1,5 +1,6 @@
 //! Routes the user's commands.
 
+use rockpool_proto::AccountId;
 use rockpool_trust::{Action, Motion};
 
 use crate::api::input::{Command, CommandId, WhisperContent};
@@ -18,6 +19,11 @@ impl Peer {
         if let Some(result) = self.execute_command(id, command).transpose() {
             self.outbox.reply(id, result);
         }
+    }
+
+    fn mark_read(&mut self, last: EntryId, with: Option<AccountId>) -> Result<(), Refusal> {
+        self.log.place(last).into_iter().for_each(|place| self.person.mark_read(with, place, false));
+        self.delivery.mark_read(Conversation { membership: &self.membership, log: &self.log }, last, with)
     }
 
     /// Passes a command to the part of the peer that handles it. `None` means that the reply comes later, for example
@@ -39,10 +45,8 @@ impl Peer {
             }
             Command::Edit(edit) => queue.push(Some(id), conversation.edit_body(edit)?).map(later),
             Command::React(reaction) => queue.push(Some(id), conversation.reaction_body(reaction)?).map(later),
-            Command::MarkRead(message) => self.delivery.mark_read(conversation, message, None).map(done),
-            Command::MarkWhispersRead { with, last } => {
-                self.delivery.mark_read(conversation, last, Some(with)).map(done)
-            }
+            Command::MarkRead(message) => self.mark_read(message, None).map(done),
+            Command::MarkWhispersRead { with, last } => self.mark_read(last, Some(with)).map(done),
             Command::Typing(active) => {
                 let ctx = &mut ConnectionContext { local: &self.local, sender: sender!(self) };
                 self.typing.announce(&mut self.connections, ctx, active);

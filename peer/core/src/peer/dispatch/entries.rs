@@ -74,6 +74,11 @@ impl Peer {
                     self.outbox.event(event);
                 }
             }
+            Body::Later if entry.handover.is_some() => {
+                for opened in self.log.index_handover(directory, entry) {
+                    self.log.entry(opened).into_iter().for_each(|whisper| self.handle_readable_entry(&whisper));
+                }
+            }
             Body::Vouch(_) => self.apply_removals(),
             Body::RemoveMember(_) => self.membership.handle_removal_entry(),
             Body::Unfit(reason) => {

@@ -10,6 +10,7 @@ use crate::network::signal::Signal;
 use crate::peer::Peer;
 use crate::peer::connections::SignalSource;
 use crate::peer::links::{Incoming, ReceiveContext};
+use crate::peer::sender::sender;
 
 impl Peer {
     /// Handles a message from a reliable channel, and closes the connection if the message violates the protocol.
@@ -60,6 +61,7 @@ impl Peer {
             }
             Frame::Receipts(list) => self.with_delivery(|delivery, ctx| delivery.handle_receipts(ctx, from, list)),
             Frame::Typing(active) => self.typing.handle_indicator(now, from, active),
+            Frame::ReadPositions(positions) => self.person.handle_positions(&mut sender!(self), from, &positions),
             Frame::Reach(reach) => {
                 let missing = self.connections.detours.handle_reach(from, reach);
                 self.replication.handle_missing_links(now, &self.log, from, missing);
@@ -111,9 +113,15 @@ impl Peer {
             Frame::Signal(signed) => self.handle_signal(SignalSource::Link(from), |key| Signal::open_wire(signed, key)),
             Frame::Package(packet) => self.handle_packet(from, packet),
             Frame::Goodbye => self.connections.negotiation.drop_device(from),
-            // Seeder searches and their replies come only in routed packets. Over a direct link, the `Seeding` frame
-            // serves their purpose.
-            Frame::SeedersRequest(_) | Frame::SeederHere(_) => {}
+            // Over a link these concern only whispers, since `Seeding` frames announce all other files.
+            Frame::SeedersRequest(offer) => {
+                if self.with_transfers(|transfers, ctx| transfers.seeding.holds_whisper_for(ctx, from, offer)) {
+                    sender!(self).send(from, Frame::SeederHere(offer));
+                }
+            }
+            Frame::SeederHere(offer) => {
+                self.with_transfers(|transfers, ctx| transfers.downloads.handle_whisper_holder(ctx, from, offer))
+            }
             // `Links` has already handled these.
             Frame::ExtraConnection(_) => {}
             Frame::Hello { .. } | Frame::HelloAck(_) | Frame::Ping { .. } | Frame::Pong { .. } => {}

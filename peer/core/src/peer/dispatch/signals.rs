@@ -10,6 +10,7 @@ use crate::network::negotiation::ConnectionId;
 use crate::network::signal::{Purpose, Signal, SignalError};
 use crate::peer::Peer;
 use crate::peer::connections::{SignalSource, UnverifiedNote};
+use crate::peer::sender::sender;
 
 impl Peer {
     pub(in crate::peer) fn handle_cluster_signal(&mut self, from: DeviceId, payload: Bytes) {
@@ -66,6 +67,7 @@ impl Peer {
             self.with_ledger(|ledger, ctx, _| ledger.link_up(ctx.now, device));
             self.with_replication(|replication, ctx| replication.link_up(ctx, device, agreed));
             self.with_delivery(|delivery, ctx| delivery.link_up(ctx, device));
+            self.person.send_positions(&mut sender!(self), device);
             self.with_transfers(|transfers, ctx| transfers.seeding.announce_to(ctx, device));
         }
         self.with_transfers(|transfers, ctx| transfers.downloads.refresh_seeders(ctx));

@@ -7,26 +7,26 @@ use crate::network::frame::Frame;
 use crate::transfer::GroupRange;
 use crate::*;
 
-const ANN: usize = 0;
-const BOB: usize = 1;
-const EVE: usize = 2;
-const ANNS_PHONE: usize = 3;
-const BOBS_PHONE: usize = 4;
-const QUIESCE_TIME_US: u64 = 20_000_000;
+pub(super) const ANN: usize = 0;
+pub(super) const BOB: usize = 1;
+pub(super) const EVE: usize = 2;
+pub(super) const ANNS_PHONE: usize = 3;
+pub(super) const BOBS_PHONE: usize = 4;
+pub(super) const QUIESCE_TIME_US: u64 = 20_000_000;
 
-fn start_pool(running: usize) -> World {
+pub(super) fn start_pool(running: usize) -> World {
     let mut world = World::with_ledger(31, &[1, 2, 3, 1, 2]);
     (0..running).for_each(|node| start(&mut world, node));
     world.run_until(QUIESCE_TIME_US, World::all_linked);
     world
 }
 
-fn start(world: &mut World, node: usize) {
+pub(super) fn start(world: &mut World, node: usize) {
     world.start(node);
     world.run_for(QUIESCE_TIME_US);
 }
 
-fn run_command(world: &mut World, node: usize, command: Command) -> Result<EntryId, Refusal> {
+pub(super) fn run_command(world: &mut World, node: usize, command: Command) -> Result<EntryId, Refusal> {
     let command = world.submit_command(node, command);
     world.run_for(QUIESCE_TIME_US);
     match world.nodes[node].replies[&command].clone()? {
@@ -36,7 +36,7 @@ fn run_command(world: &mut World, node: usize, command: Command) -> Result<Entry
 }
 
 /// Writes an entry that no honest client would, bypassing the command checks.
-fn write_unchecked_entry(world: &mut World, node: usize, body: Body) -> EntryId {
+pub(super) fn write_unchecked_entry(world: &mut World, node: usize, body: Body) -> EntryId {
     world.nodes[node].peer.as_mut().unwrap().write_queue.push(None, body).unwrap();
     world.deliver_input(node, Input::Timeout);
     world.run_for(QUIESCE_TIME_US);
@@ -44,20 +44,20 @@ fn write_unchecked_entry(world: &mut World, node: usize, body: Body) -> EntryId 
     EntryId { device, counter: world.peer(node).log().have_of(device) }
 }
 
-fn whisper_to_bob(world: &mut World, what: WhisperContent) -> EntryId {
+pub(super) fn whisper_to_bob(world: &mut World, what: WhisperContent) -> EntryId {
     let to = Recipient::Person(world.nodes[BOB].account);
     run_command(world, ANN, Command::Whisper { to, what }).unwrap()
 }
 
-fn secret_text() -> WhisperContent {
+pub(super) fn secret_text() -> WhisperContent {
     WhisperContent::Text("hush hush".into())
 }
 
-fn edit(target: EntryId, text: &str) -> Command {
+pub(super) fn edit(target: EntryId, text: &str) -> Command {
     Command::Edit(Edit { target, text: text.into() })
 }
 
-fn react(target: EntryId, sign: &str, removed: bool) -> Command {
+pub(super) fn react(target: EntryId, sign: &str, removed: bool) -> Command {
     Command::React(Reaction { target, sign: sign.into(), removed })
 }
 
@@ -124,7 +124,7 @@ fn unadmitted_or_revoked_device_cannot_decrypt_whispers() {
 }
 
 /// Delivers a frame from Eve's device, and returns how many bytes `node` sent in response.
-fn inject_frame_from_eve(world: &mut World, node: usize, frame: Frame) -> u64 {
+pub(super) fn inject_frame_from_eve(world: &mut World, node: usize, frame: Frame) -> u64 {
     let (eve, before) = (world.nodes[EVE].id, world.nodes[node].sent_bytes);
     let connection = world.connection(node, eve, Purpose::Control).unwrap();
     world.deliver_input(node, Input::Frame(connection, ChannelId::Reliable, frame.encode(eve)));

@@ -162,8 +162,15 @@ fn receipt_is_carried_between_devices_that_never_meet() {
 }
 
 #[test]
-fn whisper_is_not_delivered_to_a_device_that_it_was_not_encrypted_for() {
+fn whisper_is_delivered_to_a_device_without_a_slot_only_after_a_handover() {
     let mut world = pool(&[1, 2, 2, 1], &[ANN, BOB, 3]);
+    let hold_handovers = |world: &mut World, holds| {
+        for node in [ANN, BOB, 3] {
+            world.nodes[node].peer.as_mut().unwrap().set_cluster_may_be_behind(holds);
+            world.deliver_input(node, Input::Timeout);
+        }
+    };
+    hold_handovers(&mut world, true);
     let set_suspended = |world: &mut World, suspended| {
         let mut bob = world.members().remove(1);
         bob.devices[1].suspended = suspended;
@@ -180,6 +187,12 @@ fn whisper_is_not_delivered_to_a_device_that_it_was_not_encrypted_for() {
     for (id, expected) in [(before_joining, Sent), (ordinary, Delivered), (while_suspended, Sent)] {
         assert_eq!(world.peer(CAT).message(id).is_some(), expected == Delivered);
         assert_eq!(states(&world, id), [Delivered, expected, Sent]);
+    }
+    hold_handovers(&mut world, false);
+    run_only(&mut world, &[ANN, BOB, CAT, 3]);
+    for id in [before_joining, while_suspended] {
+        assert!(world.peer(CAT).message(id).is_some());
+        assert_eq!(states(&world, id), [Delivered, Delivered, Sent]);
     }
 }
 

@@ -8,6 +8,7 @@ mod detours;
 mod extra_connections;
 mod fault_injection;
 mod file_transfer;
+mod handovers;
 mod history;
 mod hostile;
 mod lan;

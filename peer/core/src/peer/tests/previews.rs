@@ -47,17 +47,16 @@ fn is_on_disk(world: &World, node: usize) -> bool {
 }
 
 #[test]
-fn offer_takes_reactions_but_no_edits_and_retraction_erases_its_preview() {
+fn offer_takes_reactions_and_edits_and_retraction_erases_its_preview() {
     let mut world = start_pool();
     let target = offer_photo(&mut world);
     assert_eq!(world.peer(1).log().offer_preview(world.peer(1).directory(), target), Some(preview()));
     assert!(is_on_disk(&world, 1));
 
     run(&mut world, 1, Command::React(Reaction { target, sign: "🦀".into(), removed: false })).unwrap();
-    let edit = run(&mut world, 0, Command::Edit(Edit { target, text: "high tide".into() }));
-    assert_eq!(edit.err(), Some(Refusal::NotFound("message")));
+    run(&mut world, 0, Command::Edit(Edit { target, text: "high tide".into() })).unwrap();
     let shown = world.peer(0).offer_as_message(target).unwrap();
-    assert_eq!((shown.text.text.as_str(), shown.reactions.len()), ("low tide", 1));
+    assert_eq!((shown.text.text.as_str(), shown.reactions.len()), ("high tide", 1));
 
     let blocked = [(world.nodes[1].account, Ignore::Blocked)].into();
     run(&mut world, 0, Command::Ignore(blocked)).unwrap();

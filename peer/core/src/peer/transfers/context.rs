@@ -1,7 +1,5 @@
 //! The state that file transfer borrows from the rest of the peer.
 
-use std::collections::BTreeSet;
-
 use rockpool_proto::DeviceId;
 
 use crate::common::time::Time;
@@ -41,8 +39,11 @@ impl<'a> TransferContext<'a> {
         let Some(ended) = self.log.offer(offer).filter(|_| self.is_public(offer) && self.is_withdrawn(offer)) else {
             return offer;
         };
-        let mut open = self.open_offers().into_iter();
-        open.rfind(|(id, it)| it.manifest_root == ended.manifest_root && self.is_public(*id)).map_or(offer, |it| it.0)
+        self.open_offers_of(ended.manifest_root).find(|id| self.is_public(*id)).unwrap_or(offer)
+    }
+
+    pub(super) fn open_offers_of(&self, root: Root) -> impl Iterator<Item = EntryId> {
+        self.log.offers_of(root).filter(|id| !self.is_withdrawn(*id))
     }
 
     /// Sends a frame that needs [`Features::FILE_DETAILS`], if the device has that feature.
@@ -65,9 +66,7 @@ impl<'a> TransferContext<'a> {
             let may_read = |id: EntryId| {
                 self.log.place(id).is_some_and(|place| self.directory.may_read(device, id.device, place.time.ms))
             };
-            let offers = self.open_offers().into_iter().filter(|(id, _)| may_read(*id));
-            let known: BTreeSet<Root> = offers.map(|(_, offer)| offer.manifest_root).collect();
-            roots.retain(|root| known.contains(root));
+            roots.retain(|root| self.open_offers_of(*root).any(may_read));
         }
         roots
     }

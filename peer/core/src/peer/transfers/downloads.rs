@@ -25,7 +25,7 @@ use crate::transfer::{DownloadEvent, DownloadId, DownloadJournal, Root, StoreFai
 /// The most concurrent downloads.
 const DOWNLOADS_MAX: usize = 64;
 /// The maximum number of manifest roots remembered per device from its announcements of what it seeds.
-const SEEDS_PER_DEVICE_MAX: usize = 4_096;
+const SEEDS_PER_DEVICE_MAX: usize = 100_000;
 const RECENT_MANIFEST_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The running downloads, and the content that other devices seed.
@@ -38,6 +38,8 @@ pub(crate) struct Downloads {
     counters: TransferCounters,
     /// The roots that each device says it seeds, over a link or in reply to a search.
     announced: BTreeMap<DeviceId, BTreeSet<Root>>,
+    /// The readers who have said that they hold the files of a running download of a whisper.
+    whisper_holders: BTreeSet<(EntryId, DeviceId)>,
     /// Devices whose announced roots date from an earlier link, and will be replaced.
     stale_announcers: BTreeSet<DeviceId>,
     /// Whether links, the roster or announcements have changed since the searches for seeders were last reviewed.
@@ -213,6 +215,21 @@ impl Downloads {
         }
     }
 
+    /// Handles a linked device's word that it holds a whisper's files.
+    pub(crate) fn handle_whisper_holder(&mut self, ctx: &TransferContext<'_>, holder: DeviceId, offer: EntryId) {
+        let is_sought = self.needing_seeders().any(|(_, sought, _)| sought == offer);
+        if is_sought
+            && ctx.log.is_whispered_to(ctx.directory, offer, holder)
+            && self.whisper_holders.insert((offer, holder))
+        {
+            self.refresh_seeders(ctx);
+        }
+    }
+
+    pub(super) fn holds_whisper(&self, device: DeviceId, offer: EntryId) -> bool {
+        self.whisper_holders.contains(&(offer, device))
+    }
+
     /// Forgets the announcements of devices that are neither present nor linked. While a device is present its link may
     /// recover, and it may have the last copy of a withdrawn offer.
     pub(crate) fn forget_absent_seeders(&mut self, ctx: &TransferContext<'_>) {
@@ -228,11 +245,12 @@ impl Downloads {
         for (offer, download) in self.running.values_mut() {
             *offer = ctx.log.current_offer_id(*offer, download.root()).map_or(*offer, |id| ctx.open_equivalent(id));
             let (root, is_open) = (download.root(), !ctx.is_withdrawn(*offer));
-            // Ask only the author for whispered files, since a request would reveal them to other devices.
+            // Ask only their readers for whispered files, since a request would reveal them to other devices.
             let is_whispered = ctx.log.kind(*offer) == Some(Kind::Whisper);
             let seeds_it = |roots: &BTreeSet<Root>| !is_whispered && roots.contains(&root);
             let can_serve = |device: &DeviceId| {
-                self.announced.get(device).is_some_and(seeds_it) || (is_open && *device == offer.device)
+                self.announced.get(device).is_some_and(seeds_it)
+                    || (is_open && (*device == offer.device || self.whisper_holders.contains(&(*offer, *device))))
             };
             let mut seeders = BTreeMap::new();
             if !is_whispered {
@@ -405,7 +423,11 @@ impl Downloads {
 
     /// Executes the downloads' actions, drops the downloads that have ended, and adds the content that may now be
     /// seeded to `completed`. Returns whether there was any action.
-    pub(super) fn flush(&mut self, ctx: &mut TransferContext<'_>, completed: &mut Vec<Arc<Manifest>>) -> bool {
+    pub(super) fn flush(
+        &mut self,
+        ctx: &mut TransferContext<'_>,
+        completed: &mut Vec<(EntryId, Arc<Manifest>)>,
+    ) -> bool {
         self.apply_priorities(ctx.now);
         let mut actions = Vec::new();
         self.running.retain(|id, (offer, download)| {
@@ -429,13 +451,14 @@ impl Downloads {
                 DownloadAction::Complete(manifest) => {
                     self.set_preferred(manifest.root(), false);
                     let (root, is_public) = (manifest.root(), ctx.is_public(offer));
-                    if is_public && !self.partial.contains(&id) {
-                        completed.push(manifest);
-                    } else {
+                    let is_whole = !self.partial.contains(&id);
+                    completed.extend(is_whole.then_some((offer, manifest)));
+                    if !is_public || !is_whole {
+                        let holders = self.whisper_holders.iter().filter(|it| it.0 == offer).map(|it| it.1);
                         // No announcement follows from which the seeders could learn it.
-                        for seeder in
-                            BTreeSet::from_iter(self.announcers(root).filter(|_| is_public).chain([offer.device]))
-                        {
+                        for seeder in BTreeSet::from_iter(
+                            self.announcers(root).filter(|_| is_public).chain(holders).chain([offer.device]),
+                        ) {
                             ctx.send_detail(seeder, Frame::DownloadDone(root));
                         }
                     }
@@ -445,6 +468,7 @@ impl Downloads {
                 }
             }
         }
+        self.whisper_holders.retain(|(offer, _)| self.running.values().any(|(sought, _)| sought == offer));
         self.partial.retain(|id| self.running.contains_key(id));
         has_acted
     }

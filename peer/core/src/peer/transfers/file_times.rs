@@ -12,24 +12,31 @@ const TIMES_PER_PAGE: usize = 6_000;
 
 /// The times of each manifest item, for the content that is served or being downloaded.
 #[derive(Debug, Default)]
-pub(super) struct FileTimes(BTreeMap<Root, Vec<i64>>);
+pub(super) struct FileTimes {
+    by_root: BTreeMap<Root, Vec<i64>>,
+    count_after_pruning: usize,
+}
 
 impl FileTimes {
     pub(super) fn of(&self, root: Root) -> &[i64] {
-        self.0.get(&root).map_or(&[], Vec::as_slice)
+        self.by_root.get(&root).map_or(&[], Vec::as_slice)
     }
 
     /// Stores the times of the items from `first_item` on. Times that would leave a gap are ignored.
     pub(super) fn insert(&mut self, root: Root, first_item: u32, modified_ns: Vec<i64>) {
-        let (times, first) = (self.0.entry(root).or_default(), first_item as usize);
+        let (times, first) = (self.by_root.entry(root).or_default(), first_item as usize);
         if first <= times.len() {
             times.truncate(first);
             times.extend(modified_ns.into_iter().take(FILES_PER_OFFER_MAX - first));
         }
     }
 
-    pub(super) fn retain(&mut self, is_needed: impl Fn(Root) -> bool) {
-        self.0.retain(|root, _| is_needed(*root));
+    /// Drops the times that are not needed, once there are an eighth more than after the last time.
+    pub(super) fn prune(&mut self, is_needed: impl Fn(Root) -> bool) {
+        if self.by_root.len() >= self.count_after_pruning + self.count_after_pruning / 8 {
+            self.by_root.retain(|root, _| is_needed(*root));
+            self.count_after_pruning = self.by_root.len();
+        }
     }
 
     /// Returns the frame that precedes the manifest page at `offset`, if there is one.

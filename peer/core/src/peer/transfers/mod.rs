@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rockpool_proto::DeviceId;
-use rockpool_proto::limits::{FILE_OFFER_NAME_CHARS_MAX, OFFERS_PER_DEVICE_MAX};
+use rockpool_proto::limits::FILE_OFFER_NAME_CHARS_MAX;
 
 pub(super) use self::context::TransferContext;
 use self::downloads::Downloads;
@@ -66,6 +66,8 @@ pub(super) struct Transfers {
     provided: BTreeMap<Root, Arc<Manifest>>,
     /// Our own offers whose entries were recovered from other devices.
     recovered: BTreeSet<EntryId>,
+    /// The log's count of erased offers when ours were last checked.
+    erased_count: u64,
 }
 
 impl Transfers {
@@ -81,7 +83,7 @@ impl Transfers {
         let (me, mut open) = (ctx.me(), ctx.open_offers());
         open.retain(|(id, _)| id.device == me);
         for (id, manifest) in offers {
-            if open.iter().any(|(open, offer)| *open == id && offer.manifest_root == manifest.root()) {
+            if id.device == me && ctx.open_offers_of(manifest.root()).any(|open| open == id) {
                 self.seeding.seed_offer(ctx, id, manifest);
             } else if id.device == me {
                 self.unclaimed.insert(manifest.root(), manifest);
@@ -141,9 +143,6 @@ impl Transfers {
         to: Option<Recipient>,
         preview: Option<Box<crate::entry::OfferPreview>>,
     ) -> Result<(), Refusal> {
-        if ctx.open_offers().iter().filter(|(offer, _)| offer.device == ctx.me()).count() >= OFFERS_PER_DEVICE_MAX {
-            return Err(Refusal::TooMany { what: "open file offers", max: OFFERS_PER_DEVICE_MAX });
-        }
         let offer = FileOffer {
             manifest_root: manifest.root(),
             manifest_bytes: manifest.encoded().len() as u64,
@@ -181,6 +180,9 @@ impl Transfers {
 
     /// Stops serving whispered offers that retention has erased.
     pub(super) fn end_expired_offers(&mut self, ctx: &mut TransferContext<'_>) {
+        if std::mem::replace(&mut self.erased_count, ctx.log.erased_offer_count()) == self.erased_count {
+            return;
+        }
         let is_erased = |id: &EntryId| {
             ctx.log.offer(*id).is_none() && (ctx.log.whisper_info(*id).is_some() || ctx.log.is_past_retention(*id))
         };
@@ -235,10 +237,10 @@ impl Transfers {
             }
             TransferCommand::SetFileTimes(root, modified_ns) => self.store_file_times(root, 0, modified_ns),
             TransferCommand::ProvideManifest(manifest) => {
-                let open = ctx.log.offers(ctx.sender.membership.directory());
-                self.provided.retain(|root, _| open.iter().any(|(_, it)| it.manifest_root == *root));
+                self.provided.retain(|root, _| ctx.open_offers_of(*root).next().is_some());
                 self.provided.insert(manifest.root(), manifest);
             }
+            TransferCommand::ServeWhispered(offer, manifest) => self.seeding.seed_whispered_download(offer, manifest),
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
             TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
             TransferCommand::EndVersions(offer) => {
@@ -266,7 +268,7 @@ impl Transfers {
     fn store_file_times(&mut self, root: Root, first_item: u32, modified_ns: Vec<i64>) {
         let mut times = std::mem::take(&mut self.seeding.times);
         times.insert(root, first_item, modified_ns);
-        times.retain(|root| {
+        times.prune(|root| {
             self.seeding.serves(root)
                 || self.downloads.of_root(root).next().is_some()
                 || self.downloads.recent_manifest(root).is_some()
@@ -355,8 +357,8 @@ impl Transfers {
     }
 
     /// Counts the linked devices that offer or announce `root`, and this device if it serves it.
-    pub(super) fn reachable_seeders(&self, links: &Links, offers: &[(EntryId, &FileOffer)], root: Root) -> usize {
-        let offers_it = |device| offers.iter().any(|(id, offer)| id.device == device && offer.manifest_root == root);
+    pub(super) fn reachable_seeders(&self, links: &Links, offers: &[EntryId], root: Root) -> usize {
+        let offers_it = |device| offers.iter().any(|id| id.device == device);
         let others = links.linked().filter(|device| self.downloads.has_announced(*device, root) || offers_it(*device));
         usize::from(self.seeding.serves(root)) + others.count()
     }
@@ -368,9 +370,12 @@ impl Transfers {
         let mut completed = Vec::new();
         let has_acted = self.downloads.flush(ctx, &mut completed);
         // Announce seeding before leaving the swarm, so that other downloaders keep their requests to this device.
-        for manifest in completed {
+        for (offer, manifest) in completed {
             self.provided.remove(&manifest.root());
-            self.seeding.seed_download(ctx, manifest);
+            match ctx.is_public(offer) {
+                true => self.seeding.seed_download(ctx, manifest),
+                false => self.seeding.seed_whispered_download(offer, manifest),
+            }
         }
         let has_lost_routes = self.downloads.share(ctx);
         let Transfers { seeding, downloads, jobs, relaying, .. } = self;

@@ -19,7 +19,7 @@ use rockpool_proto::limits::{DOWNLOAD_LINKS_MAX, LINKS_PER_DOWNLOAD_MAX, SWARM_L
 use super::downloads::Downloads;
 use crate::api::event::Event;
 use crate::common::time::Time;
-use crate::entry::Kind;
+use crate::entry::{EntryId, Kind};
 use crate::log::MessageLog;
 use crate::network::frame::Frame;
 use crate::peer::connections::{ConnectionContext, Connections};
@@ -76,6 +76,11 @@ impl SeederSearches {
             // Other devices must not learn that a whisper offers files, or which.
             let is_public = ctx.log.kind(offer) == Some(Kind::FileOffer);
             let holders = downloads.announcers(download.root()).filter(|_| is_public).chain(author);
+            let readers = if is_public { Vec::new() } else { ask_readers(ctx, downloads, offer) };
+            // In a tree, a reader can be asked only once a link is made for that.
+            let tries_all = ctx.connections.topology.overlay().is_multi_hop() && !membership.is_in_roster(offer.device);
+            let holders =
+                holders.chain(readers.iter().copied().filter(|it| tries_all || downloads.holds_whisper(*it, offer)));
             let present = holders.filter(|device| *device != membership.me() && membership.is_in_roster(*device));
             search.update_queue(now, present.collect(), &serving);
             search.assign_turns(now, |device| ctx.connections.topology.is_neighbour(device), &mut targets);
@@ -87,7 +92,7 @@ impl SeederSearches {
                 search.ask_at = now.after(REVIEW_EVERY * (1 << search.asked.min(4)));
                 search.asked += 1;
             }
-            if asks_all || !search.queue.is_empty() {
+            if asks_all || !search.queue.is_empty() || !readers.is_empty() {
                 self.review_at = Some(now.after(REVIEW_EVERY));
             }
             self.searches.insert(id, search);
@@ -101,6 +106,20 @@ impl SeederSearches {
         }
         Some(targets)
     }
+}
+
+/// Asks a whisper's linked readers whether they hold its files, and returns all readers that are in reach.
+fn ask_readers(ctx: &mut SearchContext<'_>, downloads: &Downloads, offer: EntryId) -> Vec<DeviceId> {
+    let sender = &mut ctx.connection.sender;
+    let membership = sender.membership;
+    let mut readers = BTreeSet::from_iter(membership.roster().nodes().map(|it| it.device).chain(sender.links.linked()));
+    readers.retain(|it| {
+        ![membership.me(), offer.device].contains(it) && ctx.log.is_whispered_to(membership.directory(), offer, *it)
+    });
+    for reader in readers.iter().filter(|it| !downloads.holds_whisper(**it, offer)) {
+        sender.send(*reader, Frame::SeedersRequest(offer));
+    }
+    Vec::from_iter(readers)
 }
 
 /// One download's search for seeders.

@@ -1,8 +1,9 @@
 //! Decides which content this device serves and announces, and to whom.
 //!
-//! Whispered files are never announced. Only their author serves them, and only to the recipients; to any other device
-//! it answers as if it did not have them.
+//! Whispered files are never announced. A device serves them to the readers of the whisper that it wrote or downloaded,
+//! not of any other with the same content. To everybody else it answers as if it did not have them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -25,8 +26,11 @@ pub(crate) struct Seeding {
     pub(super) seeder: Seeder,
     assignments: Assignments,
     own_offers: BTreeMap<EntryId, Root>,
+    own_offers_by_root: BTreeSet<(Root, Option<EntryId>)>,
     /// Completed downloads that are seeded, regardless of whether their offers stay open.
     downloaded: BTreeSet<Root>,
+    /// Completed downloads of whispers, with the entry that each was fetched for.
+    whispered: BTreeMap<Root, EntryId>,
     /// The served roots that the whole pool may download.
     public: BTreeSet<Root>,
     pub(super) uploads: Uploads,
@@ -65,7 +69,10 @@ impl Seeding {
     // ---- Starting and stopping ---------------------------------------------------------------------------------------
 
     pub(crate) fn seed_offer(&mut self, ctx: &mut TransferContext<'_>, id: EntryId, manifest: Arc<Manifest>) {
-        self.own_offers.insert(id, manifest.root());
+        if let Some(before) = self.own_offers.insert(id, manifest.root()) {
+            self.own_offers_by_root.remove(&(before, Some(id)));
+        }
+        self.own_offers_by_root.insert((manifest.root(), Some(id)));
         if ctx.is_public(id) { self.seed_publicly(ctx, manifest) } else { self.seeder.add_manifest(manifest) }
     }
 
@@ -74,16 +81,22 @@ impl Seeding {
         self.seed_publicly(ctx, manifest);
     }
 
+    pub(super) fn seed_whispered_download(&mut self, offer: EntryId, manifest: Arc<Manifest>) {
+        self.whispered.insert(manifest.root(), offer);
+        self.seeder.add_manifest(manifest);
+    }
+
     /// Stops serving an offer. Returns whether it was one of ours.
     pub(super) fn stop_offer(&mut self, ctx: &mut TransferContext<'_>, id: EntryId) -> bool {
         let Some(root) = self.own_offers.remove(&id) else { return false };
+        self.own_offers_by_root.remove(&(root, Some(id)));
         self.release(ctx, root);
         true
     }
 
     /// Stops serving a finished download, unless this device also offers the same content.
     pub(crate) fn stop_download(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
-        if self.downloaded.remove(&root) {
+        if self.downloaded.remove(&root) | self.whispered.remove(&root).is_some() {
             self.release(ctx, root);
         }
     }
@@ -100,7 +113,7 @@ impl Seeding {
         if self.downloaded.contains(&root) || self.offers_of(root).any(|id| ctx.is_public(id)) {
             return;
         }
-        if self.offers_of(root).next().is_some() {
+        if self.offers_of(root).next().is_some() || self.whispered.contains_key(&root) {
             self.stop_announcing(ctx, root);
         } else {
             self.stop_serving(ctx, root, RefusedReason::NotSeeded);
@@ -116,14 +129,16 @@ impl Seeding {
     }
 
     fn offers_of(&self, root: Root) -> impl Iterator<Item = EntryId> {
-        self.own_offers.iter().filter(move |(_, offered)| **offered == root).map(|(id, _)| *id)
+        self.own_offers_by_root.range((root, None)..).map_while(move |(its, id)| id.filter(|_| *its == root))
     }
 
     // ---- Announcing --------------------------------------------------------------------------------------------------
 
     /// Announces all served roots to a newly linked device.
     pub(crate) fn announce_to(&self, ctx: &mut TransferContext<'_>, device: DeviceId) {
-        let roots = self.roots_visible_to(ctx, device, self.seeder.roots().collect());
+        let mut roots = self.roots_visible_to(ctx, device, self.seeder.roots().collect());
+        // Earlier releases remember only the first 4,096.
+        roots.sort_by_cached_key(|root| Reverse(ctx.log.offers_of(*root).map(|id| ctx.log.place(id)).max()));
         if roots.is_empty() {
             // Send the list of served roots even if it is empty, since it replaces an earlier announcement.
             ctx.sender.send(device, Frame::Seeding { roots: Vec::new(), stopped: Vec::new() });
@@ -272,6 +287,7 @@ impl Seeding {
             ReadOutcome::Failed { device, request, root, failure: ReadFailure::SourceChanged } => {
                 ctx.sender.send(device, Frame::RangesRefused { request, reason: RefusedReason::SourceChanged });
                 self.downloaded.remove(&root);
+                self.whispered.remove(&root);
                 self.stop_serving(ctx, root, RefusedReason::SourceChanged);
                 return self.offers_of(root).collect();
             }
@@ -285,7 +301,14 @@ impl Seeding {
     }
 
     fn is_whispered_to(&self, ctx: &TransferContext<'_>, device: DeviceId, root: Root) -> bool {
-        self.offers_of(root).any(|id| ctx.log.is_whispered_to(ctx.directory, id, device))
+        ctx.open_offers_of(root).any(|id| self.holds_whisper_for(ctx, device, id))
+    }
+
+    /// Returns whether this device has the files of a whisper that `reader` may read.
+    pub(crate) fn holds_whisper_for(&self, ctx: &TransferContext<'_>, reader: DeviceId, id: EntryId) -> bool {
+        let Some(root) = ctx.log.offer(id).map(|offer| offer.manifest_root) else { return false };
+        let downloaded = self.whispered.get(&root).and_then(|it| ctx.log.current_offer_id(*it, root));
+        (self.has_offer(id) || downloaded == Some(id)) && ctx.log.is_whispered_to(ctx.directory, id, reader)
     }
 
     /// Sends a page of a manifest with its files' times. The page is empty if there is no manifest.

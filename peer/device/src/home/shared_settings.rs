@@ -1,0 +1,93 @@
+//! The settings that a person's devices share: privacy, and who is blocked or muted.
+//!
+//! Each stays in its own file. This module records when each was last changed, so that the later of two changes wins.
+
+use std::collections::BTreeMap;
+
+use rockpool_peer_core::{Setting, Settings};
+use serde::{Deserialize, Serialize};
+
+use super::Home;
+use crate::api::{ApiError, PrivacySettings};
+
+const FILE_NAME: &str = "shared-settings.json";
+const READ_MARKS: &str = "read_marks";
+const TYPING: &str = "typing";
+const OFF: &str = "off";
+
+/// The version and value of each setting that was ever changed. The empty value is the default.
+#[derive(Default, Serialize, Deserialize)]
+struct Changes {
+    settings: BTreeMap<String, (u64, String)>,
+}
+
+impl Home {
+    /// Returns the settings to share. One that differs from its record, as after the loss of its file, counts as older
+    /// than any change. So does one that an earlier release has set.
+    pub(crate) fn shared_settings(&self) -> Result<Settings, ApiError> {
+        let in_force = self.settings_in_force()?.into_iter();
+        let mut settings = Settings::from_iter(in_force.map(|(name, value)| (name, Setting { version: 0, value })));
+        for (name, (version, value)) in self.changes().settings {
+            if settings.get(&name).map_or("", |it| &it.value) == value {
+                settings.insert(name, Setting { version, value });
+            }
+        }
+        Ok(settings)
+    }
+
+    /// Runs a change of the user's, and records what it has changed.
+    pub(crate) fn change_shared_settings(
+        &self,
+        now_ms: u64,
+        change: impl FnOnce() -> Result<(), ApiError>,
+    ) -> Result<(), ApiError> {
+        let before = self.settings_in_force()?;
+        change()?;
+        let (after, mut changes) = (self.settings_in_force()?, self.changes());
+        for name in before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name)) {
+            let known = changes.settings.entry(name.clone()).or_default();
+            *known = (now_ms.max(known.0.saturating_add(1)), after.get(name).cloned().unwrap_or_default());
+        }
+        self.write_versioned(FILE_NAME, changes)
+    }
+
+    /// Applies the settings that are newer than this device's. Returns whether there were any.
+    pub(crate) fn merge_shared_settings(&self, theirs: &Settings) -> Result<bool, ApiError> {
+        let (ours, mut changes) = (self.shared_settings()?, self.changes());
+        let newer = Vec::from_iter(theirs.iter().filter(|(name, setting)| ours.get(*name) < Some(setting)));
+        if newer.is_empty() {
+            return Ok(false);
+        }
+        let (mut privacy, mut people) = (self.privacy()?, self.ignored_people()?);
+        for (name, Setting { version, value }) in newer {
+            match name.split_once('/').unwrap_or((name, "")) {
+                (READ_MARKS, _) => privacy.read_marks = value != OFF,
+                (TYPING, _) => privacy.typing = value != OFF,
+                ("blocked", account) => _ = people.blocked.insert(account.into(), value.clone()),
+                ("muted", account) => _ = people.muted.insert(account.into(), value.clone()),
+                // Left unrecorded, a later release's setting is applied after an upgrade.
+                _ => continue,
+            }
+            changes.settings.insert(name.clone(), (*version, value.clone()));
+        }
+        [&mut people.blocked, &mut people.muted].into_iter().for_each(|list| list.retain(|_, name| !name.is_empty()));
+        self.save_privacy(privacy)?;
+        self.save_ignored_people(people)?;
+        self.write_versioned(FILE_NAME, changes).map(|()| true)
+    }
+
+    fn changes(&self) -> Changes {
+        self.read_versioned(FILE_NAME).unwrap_or_default()
+    }
+
+    /// Returns the values that differ from the defaults.
+    fn settings_in_force(&self) -> Result<BTreeMap<String, String>, ApiError> {
+        let (PrivacySettings { read_marks, typing }, people) = (self.privacy()?, self.ignored_people()?);
+        let switches = [(READ_MARKS, read_marks), (TYPING, typing)].into_iter().filter(|(_, is_on)| !is_on);
+        let mut values = BTreeMap::from_iter(switches.map(|(name, _)| (name.to_owned(), OFF.to_owned())));
+        for (list, people) in [("blocked", people.blocked), ("muted", people.muted)] {
+            values.extend(people.into_iter().map(|(account, name)| (format!("{list}/{account}"), name)));
+        }
+        Ok(values)
+    }
+}
