@@ -8,7 +8,7 @@ use super::daemon_commands::{absolute_path, message_text, unexpected_reply_error
 use super::local_client::LocalClient;
 use super::progress::Progress;
 use super::{Context, delivery, paths, print};
-use crate::api::{ApiError, CaptionedOffer, Preview, Reply, Request};
+use crate::api::{ApiError, CaptionedOffer, ErrorCode, Preview, Reply, Request};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConversationCommand {
@@ -29,6 +29,9 @@ pub(super) enum ConversationCommand {
         /// Text to show with the files
         #[arg(long, value_name = "TEXT", requires = "file", conflicts_with = "text")]
         caption: Option<String>,
+        /// The file name for standard input [default: stdin]
+        #[arg(long, requires = "file", conflicts_with = "text")]
+        name: Option<String>,
     },
     /// Reply to a message; a reply to a whisper is whispered
     #[command(after_help = "Example:\n  rockpool reply 3f9:12 good idea, @bob should come too")]
@@ -80,6 +83,9 @@ device until the message is retracted or expires. An announcement keeps its firs
 impl ConversationCommand {
     pub(super) fn into_request(self) -> Result<Request, ApiError> {
         Ok(match self {
+            Self::Whisper { name: Some(_), .. } => {
+                return Err(ApiError::new(ErrorCode::Invalid, "--name is for standard input: --file - --name NAME"));
+            }
             Self::Whisper { who, text, file, .. } if file.is_empty() => {
                 Request::Whisper { to: who, text: message_text(&text)? }
             }
@@ -99,11 +105,15 @@ impl ConversationCommand {
 
 pub(super) async fn run(context: &Context, mut command: ConversationCommand) -> Result<(), ApiError> {
     let mut spool = None;
-    if let ConversationCommand::Whisper { file, .. } = &mut command
+    if let ConversationCommand::Whisper { file, name, .. } = &mut command
         && *file == [PathBuf::from("-")]
     {
-        let copy =
-            super::pipes::spool_stdin(context, &mut LocalClient::connect(&context.home).await?, "stdin".into()).await?;
+        let copy = super::pipes::spool_stdin(
+            context,
+            &mut LocalClient::connect(&context.home).await?,
+            name.take().unwrap_or("stdin".into()),
+        )
+        .await?;
         (spool, *file) = (Some(copy.0), copy.1);
     }
     let request = command.into_request()?;

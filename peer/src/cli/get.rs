@@ -166,13 +166,14 @@ pub(super) async fn fetch_file_page(
     }
 }
 
-pub(super) async fn download_offer(context: &Context, args: GetArgs) -> Result<(), ApiError> {
+pub(super) async fn download_offer(context: &Context, mut args: GetArgs) -> Result<(), ApiError> {
     if args.to == Path::new("-") {
         return super::pipes::download_to_stdout(context, args.offer, args.only).await;
     }
     let to = absolute_path(&args.to)?;
     let allow = Allowed { hidden: args.hidden, executable: args.executable };
     let mut local = LocalClient::connect(&context.home).await?;
+    args.offer = id_of_name(&mut local, &args.offer).await.unwrap_or(args.offer);
     // Any termination signal to this command also stops the download.
     let mut signals = Signals::new()?;
     if !context.json {
@@ -197,6 +198,16 @@ pub(super) async fn download_offer(context: &Context, args: GetArgs) -> Result<(
         print::format_download_summary(download).iter().for_each(|line| say!("{line}"));
     });
     Ok(())
+}
+
+/// Returns the id of the only open offer with this name, so that listing, fetching and stopping mean the same files.
+async fn id_of_name(local: &mut LocalClient, text: &str) -> Option<String> {
+    let name = Some(text).filter(|it| !it.bytes().all(|byte| byte.is_ascii_hexdigit()))?.trim_end_matches('/');
+    let request = Request::PastOffers { words: vec![name.to_owned()], from: None };
+    let Ok(Reply::PastOffers(mut found)) = local.request_and_wait(request, drop).await else { return None };
+    found.retain(|it| it.open);
+    let named = rockpool_text::best_matches(name, found, |it| &it.offer.name);
+    named.first().map(|it| it.offer.id.clone()).filter(|id| named.iter().all(|it| it.offer.id == *id))
 }
 
 /// Sends a download request and shows its progress. A signal stops the download.

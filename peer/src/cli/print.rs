@@ -205,9 +205,11 @@ pub(super) fn format_quota(quota: QuotaView) -> String {
 
 /// Formats an offer's caption and reactions as further lines, with the message id by which to reply or react.
 pub(super) fn format_offer_metadata(marks: &crate::api::OfferMetadata) -> String {
+    let you = if marks.mentions_me { " (@you)" } else { "" };
     let edited = if marks.edited { " (edited)" } else { "" };
-    let caption = (!marks.caption.is_empty())
-        .then(|| format!("\n{CONTINUATION_INDENT}{}{edited} {}", marks.short_id, sanitize_multiline(&marks.caption)));
+    let caption = (!marks.caption.is_empty()).then(|| {
+        format!("\n{CONTINUATION_INDENT}{}{you}{edited} {}", marks.short_id, sanitize_multiline(&marks.caption))
+    });
     caption.into_iter().chain(marks.reactions.iter().map(|sign| format!("\n    {}", format_reaction(sign)))).collect()
 }
 

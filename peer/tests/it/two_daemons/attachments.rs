@@ -31,7 +31,8 @@ async fn an_offer_has_marks_mentions_and_edits() {
     write_files(ann.folder(), &[("beach.jpg", "sand")]);
     ann.send_to(&bob, &["beach.jpg", "--caption", "look, @bob"]).await;
     let marks = bob.offers().await.remove(0).marks;
-    assert!(marks.mentions_me);
+    bob.expect(&["history"], 0, &["(@you) look"]).await;
+    assert!(!bob.expect(&["get", "beach.jpg"], 0, &[]).await.contains("new version"));
     bob.send_request(Request::MarkRead { message: marks.message.clone() }).await.unwrap();
     wait_until(async || ann.run(&["history"]).await.1.contains("[read by bob]")).await;
 

@@ -387,10 +387,10 @@ fn commands_do_without_what_they_can_tell_themselves() -> Result<()> {
     assert_eq!(bob.must(&["limit"])?["upload_bytes_per_second"], 2_000_000);
 
     open[0].wait_linked("bob")?;
-    ann.must_with(&["whisper", "bob", "--file", "-"], "piped")?;
+    ann.must_with(&["whisper", "bob", "--file", "-", "--name", "note"], "piped")?;
     let to = fixture.folder.path().join("in");
-    wait_until("the offer", DEADLINE, || bob.must(&["get", "stdin", "--to", &to.to_string_lossy()]).ok())?;
-    assert_eq!(std::fs::read_to_string(to.join("stdin"))?, "piped");
+    wait_until("the offer", DEADLINE, || bob.must(&["get", "note", "--to", &to.to_string_lossy()]).ok())?;
+    assert_eq!(std::fs::read_to_string(to.join("note"))?, "piped");
 
     bob.must(&["mirror", POOL, "--disk", "1MB"])?;
     ann.must(&["pool", "remove", POOL, "bob", "--yes"])?;
