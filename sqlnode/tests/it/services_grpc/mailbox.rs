@@ -409,6 +409,7 @@ async fn nothing_expires_on_any_path_while_the_clock_is_in_doubt() {
             pool.bodies().await.len(),
         ]
     };
+    node.auth().logout(ann.authorized(wire::LogoutRequest {})).await.unwrap();
     cluster.clock.shift_by_us(400 * 86_400_000_000);
     assert_eq!(expire(true).await, [2, 2, 2]);
 
