@@ -35,7 +35,7 @@ impl OpenPool {
 
     /// Like [`transfers::offer_command`], with the caption and thumbnails of the caller's request.
     pub fn offer_command(&self, caller: &Caller, manifest: Manifest, to: Option<Recipient>) -> Command {
-        // Every release lets an offer with a preview expire like a message. A followed one lasts while it is followed.
+        // Only an offer with a preview expires, also on devices of 0.2.0. A followed one must last.
         let expires = !caller.is_nobody() && self.wanted_following(caller).is_none() && to.is_none();
         let empty = expires.then(OfferPreview::default);
         match (transfers::offer_command(manifest, to), self.held_preview(caller).or(empty.as_ref())) {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_oldest_of_many_offers_is_served_and_resumes_when_its_file_is_back() {
+async fn the_oldest_of_many_offers_is_served_also_when_its_file_is_back() {
     let hub = Hub::start().await;
     let (mut ann, bob) = open_pair(&hub).await;
     let mut ids = Vec::new();
