@@ -139,12 +139,15 @@ test("pictures show, downloads are steered, and the map has the link @firefox-lo
   await section(page, "Files");
   const tide = randomBytes(2 << 20);
 
-  await test.step("a preview is no download, and goes when it is switched off", async () => {
+  await test.step("a preview is no download, and goes on request", async () => {
     await ben.run("send", put(join(ben.folder, "tide.bin"), tide));
     await ben.run("send", put(join(ben.folder, "view.png"), await shot(page, "view")));
     await expect(page.getByRole("img", { name: "view.png" })).toBeVisible();
     await expect(page.getByText("What you download shows here.")).toBeVisible();
     await page.getByLabel("Show pictures").uncheck();
+    await page.getByText("Pictures and sound:").click();
+    await button(page, "Free all of it").click();
+    await button(page.getByRole("dialog"), "Delete").click();
     await expect.poll(() => ann.run("downloads")).toEqual([]);
     await page.getByLabel("Show pictures").check();
     await expect(page.getByRole("img", { name: "view.png" })).toBeVisible();

@@ -309,22 +309,28 @@ test("mentions, whispers and pushes notify, as plain text @full-chromium", async
   await expect.poll(shown).toEqual([["Rockpool", "You have new messages."]]);
 });
 
-test("a tab's small offers outlive a reload, cards stay, and holders serve for an absent tab", async ({ world }) => {
+test("a tab's offers outlive a reload, cards stay, and holders serve for an absent tab", async ({ world }) => {
   await serve(world);
   const [ann, bob] = await world.pool("ann", "bob");
   const page = await openPage(world, await launchPhone(world), await guestLink(world, ann));
   await visitAsGuest(page, "Gus");
-  const small = await generate(join(world.folder, "small.bin"), 3);
+  const small = await generate(join(world.folder, "small.bin"), 65);
   const wanted = await digest(small);
   const offer = await share(page, small, ann);
-  await share(page, await generate(join(world.folder, "large.bin"), 65), ann);
+  const lost = await share(page, await generate(join(world.folder, "lost.bin"), 1), ann);
+  await bob.daemon!.says(/lost\.bin/);
+  await bob.run("get", lost, "--to", bob.folder);
   await share(page, await generate(join(world.folder, "brief.bin"), 1), ann);
-  await expect(card(page, "large.bin")).toContainText("until this tab closes");
+  await page.evaluate(async (id) => {
+    const folder = await navigator.storage.getDirectory();
+    for await (const name of folder.keys()) if (name.endsWith(id)) return folder.removeEntry(name);
+  }, lost);
   await expect(card(page, "small.bin")).not.toContainText("until this tab closes");
   rmSync(small);
 
   await page.reload();
-  await expect(card(page, "large.bin")).toContainText("no longer shared");
+  await press(page, "Download lost.bin");
+  await expect(card(page, "lost.bin")).toContainText("Finished");
   await press(page, "Stop sharing brief.bin");
   await press(page.getByRole("dialog"), "Stop sharing");
   const copies = () =>

@@ -63,6 +63,7 @@ interface Replies extends Record<WithoutResult, void> {
 
   timeline: Answer<"timeline">;
   read_position: Answer<"read_position">;
+  ended_offers: Answer<"ended_offers">;
   former_devices: Answer<"former_devices">;
 
   home: Rust.HomeView;

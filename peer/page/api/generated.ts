@@ -34,7 +34,8 @@ export type AllowedRoles =
 export type Answer =
   | { "timeline": Array<TimelineItem> }
   | { "read_position": ReadPosition | null }
-  | { "former_devices": { [key in string]: string } };
+  | { "former_devices": { [key in string]: string } }
+  | { "ended_offers": Array<string> };
 
 export type ApiError = { code: ErrorCode, message: string, cause?: string | null, remedy?: Remedy | null };
 
@@ -318,7 +319,8 @@ export type ProposalView = { number: number, by: string, motion: MotionText, wor
 export type Query =
   | { "kind": "timeline", start: TimelineStart, limit: number, only_offers?: boolean }
   | { "kind": "read_position", with?: string | null }
-  | { "kind": "former_devices" };
+  | { "kind": "former_devices" }
+  | { "kind": "ended_offers", offers: Array<string> };
 
 export type QuotaView = { messages: number, messages_max: number, bytes: number, bytes_max: number };
 

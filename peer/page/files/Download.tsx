@@ -48,7 +48,8 @@ export function Download(props: { of: ListedDownload }) {
     const question = home().tab
       ? t("Delete {name} from this browser?", { name: name() })
       : t("Delete {name} from {folder}?", { name: name(), folder: to });
-    if (!(await confirm(question, t("Delete")))) return;
+    const warning = isFinished() && props.of.seeders < 2 ? [t("No other device in reach has it.")] : [];
+    if (!(await confirm([question, ...warning].join(" "), t("Delete")))) return;
     const spared = (await transfers.remove(offer))?.spared;
     if (spared)
       notify(

@@ -7,11 +7,13 @@ import { matchesFilter } from "../text/fold";
 import { sentence } from "../ui/sentence";
 import { Icon } from "../ui/Icon";
 import { createNarrow } from "../ui/screen";
+import { PREVIEW_BYTES_MAX } from "./budget";
 import { Download } from "./Download";
 import { OfferCard } from "./OfferCard";
 import { ICONS, Name, plain } from "./parts";
-import { PREVIEW_BYTES_MAX, usePreviews } from "./previews";
+import { usePreviews } from "./previews";
 import { useSharing } from "./Sharing";
+import { Storage } from "./Storage";
 import { TransferSettings } from "./TransferSettings";
 import { useTransfers } from "./transfers";
 
@@ -103,6 +105,7 @@ export function Files() {
         </label>
       </div>
       <TransferSettings />
+      <Storage />
       <Show when={transfers.failure()}>
         <p class="note bad row" role="alert">
           <span class="grow">

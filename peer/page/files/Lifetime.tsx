@@ -2,7 +2,7 @@ import { type JSX, Show, createSignal, onMount } from "solid-js";
 import { useApp, usePool } from "../context";
 import { t } from "../i18n";
 
-/** Says that a tab's own offer ends with the tab, if the browser holds no copy of its files. */
+/** Says that a tab serves its own offer only until it closes, if the browser holds no copy of its files. */
 export function Lifetime(props: { offer: string }): JSX.Element {
   const [{ device }, pool] = [useApp(), usePool()];
   const [hasCopy, setHasCopy] = createSignal<boolean>();

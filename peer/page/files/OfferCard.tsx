@@ -36,8 +36,8 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
     !isGone() &&
     (hasPictures() || (offer().files === 1 && !!playableType(offer().name)));
   const showsAll = () => isMedia() && offer().files === (offer().thumbnails || 1);
-  const isAway = () => !offer().this_device && offer().seeders === 0 && !transfers.isOffererHere(offer());
-  const canGet = () => !offer().this_device && !download() && !isGone();
+  const isAway = () => transfers.isOutOfReach(offer());
+  const canGet = () => !(offer().this_device && transfers.isHere(offer())) && !download() && !isGone();
   const canGetMore = () => !isGone() && download()?.state === "finished" && download()!.total_bytes < offer().bytes;
   // A download that was asked for begins even if its card scrolls away.
   onCleanup(() => asked() || looking()?.abort());
@@ -110,7 +110,11 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
             </Show>
             <Show when={isGone()}> · {t("no longer shared")}</Show>
             <Show when={canGet() && isAway()}> · {t("nobody who has it is here")}</Show>
-            <Show when={!isGone() && offer().this_device}>
+            <Show when={props.listed && offer().seeders > 1}>
+              {" "}
+              · {t("copies in reach: {count}", { count: offer().seeders })}
+            </Show>
+            <Show when={!isGone() && offer().this_device && !canGet() && !transfers.isComplete(offer().id)}>
               <Lifetime offer={offer().id} />
             </Show>
           </p>
@@ -142,17 +146,17 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
         </Match>
         <Match when={!isGone()}>
           <div class="row small files-actions">
+            <Show when={offer().this_device}>
+              <button aria-label={t("Stop sharing {name}", { name: name() })} onClick={withdraw}>
+                {t("Stop sharing")}
+              </button>
+            </Show>
             <Switch>
-              <Match when={offer().this_device}>
-                <button aria-label={t("Stop sharing {name}", { name: name() })} onClick={withdraw}>
-                  {t("Stop sharing")}
-                </button>
-              </Match>
               <Match when={download()}>
                 <span class="badge">{t("In your downloads")}</span>
               </Match>
               {/* Its preview may be the only copy in reach. */}
-              <Match when={transfers.isComplete(offer().id) && !transfers.isOffererHere(offer())}>
+              <Match when={transfers.isComplete(offer().id) && (home().tab || offer().seeders < 2)}>
                 <Save offer={offer().id} name={name()} />
               </Match>
               <Match when={canGet()}>

@@ -1,4 +1,4 @@
-// Plays an offer that is one sound or video file. Nothing is fetched before Play is pressed.
+// Plays an offer that is one sound or video file. Play fetches it, if need be.
 
 import { type JSX, Show, createSignal } from "solid-js";
 import { Dynamic } from "solid-js/web";

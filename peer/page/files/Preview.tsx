@@ -5,9 +5,10 @@ import type { OfferView } from "../api";
 import { useApp } from "../context";
 import { t } from "../i18n";
 import { lazyDialog } from "../ui/lazyDialog";
+import { PREVIEW_BYTES_MAX } from "./budget";
 import { createObjectUrls } from "./objectUrls";
 import { plain } from "./parts";
-import { PREVIEW_BYTES_MAX, usePreviews } from "./previews";
+import { usePreviews } from "./previews";
 import { PIXELS_MAX, fitsPixels, thumbnailBlob } from "./thumbnails";
 import { useTransfers } from "./transfers";
 import type { Picture } from "./Viewer";
@@ -25,7 +26,7 @@ export function Preview(props: { offer: OfferView; asked: boolean }): JSX.Elemen
   const [inView, setInView] = createSignal(false);
   const [pictures, setPictures] = createSignal<Picture[]>([]);
   const [opened, setOpened] = createSignal<Picture>();
-  const isHere = () => props.offer.this_device || transfers.isComplete(props.offer.id);
+  const isHere = () => transfers.isHere(props.offer);
   const needsFile = () => inView() && !props.offer.thumbnails && !pictures().length;
 
   let box!: HTMLDivElement;
@@ -39,7 +40,7 @@ export function Preview(props: { offer: OfferView; asked: boolean }): JSX.Elemen
     const isInReach = offer.seeders > 0 || transfers.isOffererHere(offer);
     return needsFile() && isMissing && isInReach && offer.bytes <= PREVIEW_BYTES_MAX;
   });
-  createEffect(on(isWanted, (is) => is && previews.fetch(props.offer.id, () => box.isConnected && isWanted())));
+  createEffect(on(isWanted, (is) => is && previews.fetch(props.offer, () => box.isConnected && isWanted())));
 
   async function show(candidates: Picture[], pixelsMax: number) {
     const fits = await Promise.all(candidates.map((it) => fitsPixels(it.url, pixelsMax)));

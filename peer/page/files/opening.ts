@@ -5,7 +5,8 @@ import type { OfferView } from "../api";
 import { useApp } from "../context";
 import type { HeldFile } from "../device";
 import { bytes, t } from "../i18n";
-import { OPENED_BYTES_MAX, usePreviews } from "./previews";
+import { OPENED_BYTES_MAX } from "./budget";
+import { usePreviews } from "./previews";
 import { useTransfers } from "./transfers";
 
 /** Returns a function that fetches an offer unless it is here. The fetch stops when the calling component goes. */
@@ -14,11 +15,11 @@ export function createOpener(): (offer: OfferView) => Promise<HeldFile[]> {
   const gone = new AbortController();
   onCleanup(() => gone.abort());
   return async (offer) => {
-    if (!offer.this_device && !transfers.isComplete(offer.id)) {
+    if (!transfers.isHere(offer)) {
       if (transfers.download(offer.id)) throw new Error(t("its download has not finished"));
       if (offer.bytes > OPENED_BYTES_MAX)
         throw new Error(t("it is over {size}: download it first", { size: bytes(OPENED_BYTES_MAX) }));
-      if (!offer.seeders && !transfers.isOffererHere(offer)) throw new Error(t("nobody who has it is here"));
+      if (transfers.isOutOfReach(offer)) throw new Error(t("nobody who has it is here"));
       await previews.open(offer, gone.signal);
     }
     return device.files(offer.id);

@@ -81,6 +81,10 @@ export function createTransfers() {
   const expiry = setInterval(() => !document.hidden && Object.keys(offers).length > 0 && refresh(), EXPIRY_CHECK_MS);
   onCleanup(() => ((open = false), clearInterval(timer), clearInterval(expiry)));
   refresh();
+  const paused = createMemo(() => new Set(uploads().flatMap((it) => (it.paused ? [it.offer] : []))));
+  const isComplete = (id: string): boolean => fetched[id]?.state === "finished";
+  const isOffererHere = (offer: OfferView): boolean =>
+    pool.status().present.some((it) => it.device_id === offer.device_id);
 
   return {
     loaded,
@@ -107,9 +111,14 @@ export function createTransfers() {
     /** Returns whether another download has the name of this offer. */
     hasEarlierDownload: (offer: OfferView) =>
       newestFirst().some((it) => it.name === offer.name && it.offer !== offer.id && it.to === home().downloads_folder),
-    isComplete: (id: string) => fetched[id]?.state === "finished",
+    isComplete,
+    /** Returns whether this device has the files. It may have lost those that it sent. */
+    isHere: (offer: OfferView): boolean => isComplete(offer.id) || (offer.this_device && !paused().has(offer.id)),
+    /** A sender who is here may yet be linked to, unless it is linked and has said that it lacks the files. */
+    isOutOfReach: (offer: OfferView): boolean =>
+      !offer.seeders && (offer.this_device || !isOffererHere(offer) || pool.status().linked.includes(offer.device_id)),
     isPreferred: (id: string) => preferred().includes(id),
-    isOffererHere: (offer: OfferView) => pool.status().present.some((it) => it.device_id === offer.device_id),
+    isOffererHere,
 
     /** Begins or resumes, and does not wait for the end. */
     async get(offer: string, name: string, allow?: Allowed, to = home().downloads_folder, selection?: Selection) {

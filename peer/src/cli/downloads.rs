@@ -64,9 +64,15 @@ pub(super) async fn run(context: &Context, args: DownloadsArgs) -> Result<(), Ap
         }
         Some(Action::Delete { download, yes }) => {
             let download = find_by_prefix(&all, &download)?;
+            let is_last = download.state == ListedState::Finished && download.seeders < 2;
+            let warning = if is_last { "No other reachable device has it. " } else { "" };
             confirm(
                 context,
-                &format!("Delete {} from {}?", print::sanitize_line(&download.name), print::format_path(&download.to)),
+                &format!(
+                    "{warning}Delete {} from {}?",
+                    print::sanitize_line(&download.name),
+                    print::format_path(&download.to)
+                ),
                 yes,
             )?;
             match local.request_and_wait(Request::DeleteDownload { offer: download.offer.clone() }, drop).await? {
@@ -136,7 +142,7 @@ fn print_download(download: &ListedDownload) {
         print::format_local_time(download.began_ms),
         print::format_path(&download.to)
     );
-    if download.state == ListedState::Waiting && *seeders > 0 {
+    if download.state == ListedState::Waiting {
         say!("{:14}no device can supply the rest at present; it goes on when one can", "");
     }
     if let Some(failure) = &download.failure {

@@ -33,7 +33,7 @@ pub(super) struct SendArgs {
     /// Text to show with the files
     #[arg(long, value_name = "TEXT")]
     caption: Option<String>,
-    /// Offer a new version whenever one of these files changes, whatever is written to it. Files added later are left out
+    /// Offer a new version whenever a file changes or is added to these folders, whatever it holds
     #[arg(long)]
     follow: bool,
 }
@@ -58,7 +58,7 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
         (false, None) => (None, paths),
     };
     let paths: Vec<PathBuf> = paths.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
-    let exclude = Vec::from_iter(exclude.into_iter().map(|text| pattern_of_local_path(&text, &paths).unwrap_or(text)));
+    let exclude = Vec::from_iter(exclude.into_iter().flat_map(|text| patterns_of(text, &paths)));
     // Prefer the request that the daemon of an earlier release knows too.
     let request = match caption.or(follow.then(String::new)) {
         Some(caption) => {
@@ -80,6 +80,20 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
         other => return Err(unexpected_reply_error(&other)),
     }
     Ok(())
+}
+
+/// A local path that does not exist, or has wildcards, may also be meant as a pattern. So it is taken both ways.
+fn patterns_of(text: String, offered: &[PathBuf]) -> Vec<String> {
+    if let Some(pattern) = pattern_of_local_path(&text, offered) {
+        return vec![pattern];
+    }
+    let path = Path::new(&text);
+    let below_folder = path.ancestors().skip(1).find_map(|folder| {
+        let rest = path.strip_prefix(folder).ok()?.to_str()?.replace(std::path::MAIN_SEPARATOR, "/");
+        let end = if text.ends_with('/') { "/" } else { "" };
+        Some(format!("{}/{rest}{end}", pattern_of_local_path(folder.to_str()?, offered)?))
+    });
+    below_folder.into_iter().chain([text]).collect()
 }
 
 /// Returns the pattern for an exclusion that is the path of something inside the offered paths, as a shell completes it.

@@ -1,6 +1,6 @@
 //! Handlers for local API requests about files. Offers are made here; downloads go to the download manager.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rockpool_device::pool::{Call, Caller, FileRequest, transfers};
@@ -34,6 +34,9 @@ impl PoolDaemon {
             self.delete_from_trash(self.home.mirror_path(&self.pool.to_string()));
         }
         let Some((request, caller)) = file_request else { return };
+        if let FileRequest::Get { offer, .. } | FileRequest::GetSelected { offer, .. } = &request {
+            self.check_before_get(offer);
+        }
         let (open, downloads) = (&self.open, &mut self.downloads);
         match request {
             FileRequest::Send { paths, portable, to } => {
@@ -89,10 +92,23 @@ impl PoolDaemon {
             return Ok(());
         }
         let resolved = paths.iter().filter_map(|path| rockpool_os::name::canonicalize(path).ok());
+        if self.open.wanted_following(caller).is_some()
+            && resolved.clone().any(|path| self.is_receiving_whisper_in(&path))
+        {
+            let text = "a whisper is being downloaded there, which following would share: finish or delete that first";
+            return Err(ApiError::new(ErrorCode::Invalid, text));
+        }
         for text in self.end_followings(resolved, caller)? {
             caller.event(Event::Warning { text });
         }
         Ok(())
+    }
+
+    fn is_receiving_whisper_in(&self, path: &Path) -> bool {
+        let whispers =
+            self.downloads.manager().records().map(|(_, it)| it).filter(|it| it.whispered && it.is_unfinished());
+        let written = whispers.filter_map(|it| Some(super::file_jobs::written_paths(it.manifest.as_ref()?, it, &[])));
+        written.flatten().any(|it| it.starts_with(path) || path.starts_with(it))
     }
 
     /// Ends all following of these resolved paths, and returns the warnings for the user.
@@ -140,7 +156,8 @@ impl PoolDaemon {
             caller.event(Event::Warning { text });
         }
         let root = content.manifest.root();
-        let following = self.open.wanted_following(&caller);
+        let mut following = self.open.wanted_following(&caller);
+        following.iter_mut().for_each(|it| it.ignore_hash.clone_from(&content.ignore_hash));
         let mut existing = self.open.offered_already(&caller, root, to);
         if existing.is_some() && following.is_some() && !content.is_relocated {
             // An offer of the same content from other paths stays as it is.
@@ -152,6 +169,14 @@ impl PoolDaemon {
                 equal.rfind(|(_, own)| offers::top_paths(&own.manifest, &own.source) == paths).map(|(id, _)| *id);
         }
         if let Some(id) = existing {
+            // The consent to follow was for the old place.
+            if let Some(old) = self.open.following(id).filter(|_| content.is_relocated && following.is_none()).cloned()
+            {
+                match self.end_followings(old.paths.into_iter().map(PathBuf::from), &Caller::nobody()) {
+                    Ok(warnings) => warnings.into_iter().for_each(|text| _ = caller.event(Event::Warning { text })),
+                    Err(error) => return caller.answer(Err(error)),
+                }
+            }
             if content.is_relocated || following.is_some() {
                 self.update_source(id, content.source);
             } else {

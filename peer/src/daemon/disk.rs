@@ -117,8 +117,12 @@ impl PoolDaemon {
                     }
                 }
                 let (mut trash, is_early) = (self.home.trash().batch(), matches!(job, FileJob::Audit { .. }));
+                let copies = record.offer.filter(|_| is_early).map(|id| self.open.peer().local_copies(id, &manifest));
+                let copies = Vec::from_iter(
+                    copies.iter().flatten().filter_map(|it| Some((self.storage.sources.get(it.holder)?, it.held_item))),
+                );
                 self.run_job(token, move || {
-                    let output = file_jobs::run(job, manifest, &record, files, &earlier, &mut trash);
+                    let output = file_jobs::run(job, manifest, &record, files, &earlier, &copies, &mut trash);
                     if let Some(text) = trash.finish() {
                         let _ = loop_events.blocking_send(LoopEvent::Trashed { root: token.root, text, is_early });
                     }
@@ -140,7 +144,8 @@ impl PoolDaemon {
                 Outcome::AuditedWithReuse(states, reused)
             }
             JobOutput::Completed { source, locations, paths, renamed, replaced } => {
-                source.into_iter().for_each(|source| self.storage.serve_download(root, source));
+                let is_paused = self.open.paused_roots().any(|paused| paused == root);
+                source.into_iter().for_each(|source| self.storage.serve_download(root, source, is_paused));
                 for old in replaced {
                     if self.downloads.retire_replaced(&self.open, old, root) {
                         self.storage.forget_source(old);

@@ -1,6 +1,5 @@
 //! The download manager's file jobs on the real file system. All of them block.
 
-use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -8,10 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rockpool_device::pool::EarlierDownload;
 use rockpool_peer_core::downloads::{DownloadRecord, FileJob, FileState, Outcome, Replace, Reused};
-use rockpool_peer_core::transfer::{GroupSet, ItemProgress};
 use rockpool_peer_core::{Manifest, Root};
 
 use super::offers::source_record;
+use super::reuse::{HeldCopy, reuse};
 use crate::api::{self, ApiError, ErrorCode, RenamedView};
 use crate::files::{Destination, DiskError, Download, ItemDiskState, RenameReason, Source, TrashBatch};
 use crate::store::{decode_locations, encode_locations};
@@ -39,6 +38,7 @@ pub(super) fn run(
     record: &DownloadRecord,
     files: Option<Arc<Download>>,
     earlier: &[EarlierDownload],
+    copies: &[HeldCopy],
     trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
     let to = &record.destination;
@@ -72,7 +72,7 @@ pub(super) fn run(
         (FileJob::Audit { create_folder: false } | FileJob::RemovePartial, _) if !to.folder.is_dir() => {
             Outcome::FolderMissing
         }
-        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, earlier, trash),
+        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, earlier, copies, trash),
         (FileJob::RemovePartial, None) => {
             open(manifest, record)?.discard();
             Outcome::Done
@@ -121,7 +121,12 @@ fn open(
 }
 
 /// Checks every item against the disk, hashing each file that could be complete.
-fn audit(files: Download, earlier: &[EarlierDownload], trash: &mut TrashBatch) -> Result<JobOutput, DiskError> {
+fn audit(
+    files: Download,
+    earlier: &[EarlierDownload],
+    copies: &[HeldCopy],
+    trash: &mut TrashBatch,
+) -> Result<JobOutput, DiskError> {
     let opened = replaced(earlier).map(|(old, manifest)| Ok((open(manifest.clone(), old)?, was_created_by(old))));
     files.make_room_among(opened, trash)?;
     let states = (0..).zip(files.manifest().items()).map(|(position, _)| {
@@ -132,7 +137,8 @@ fn audit(files: Download, earlier: &[EarlierDownload], trash: &mut TrashBatch) -
         })
     });
     let mut states = states.collect::<Result<Vec<_>, DiskError>>()?;
-    let reused = reuse(&files, &states, earlier)?;
+    let opened = replaced(earlier).map(|(old, manifest)| Ok((old, open(manifest.clone(), old)?)));
+    let reused = reuse(&files, &states, opened, earlier, copies)?;
     reused.groups.keys().for_each(|position| states[*position as usize] = FileState::Partial);
     Ok(JobOutput::Audited(Arc::new(files), states, reused))
 }
@@ -158,49 +164,6 @@ fn replaced(earlier: &[EarlierDownload]) -> impl Iterator<Item = (&DownloadRecor
 /// to a folder that `old` created, not to one of the user's.
 fn may_share_folder(manifest: &Manifest, record: &DownloadRecord, old: &DownloadRecord) -> bool {
     manifest.top_level_items().count() == 1 && (record.destination.hidden || old.placement.created_folders.contains(&0))
-}
-
-/// Fills missing files from earlier downloads that have the same content, under any name.
-fn reuse(files: &Download, states: &[FileState], earlier: &[EarlierDownload]) -> Result<Reused, DiskError> {
-    let (manifest, mut reused) = (files.manifest(), Reused::default());
-    if earlier.is_empty() {
-        return Ok(reused);
-    }
-    let mut missing: BTreeMap<(u64, Root), Vec<u32>> = BTreeMap::new();
-    for (position, _) in (0..).zip(states).filter(|(at, state)| **state == FileState::Missing && !files.is_skipped(*at))
-    {
-        manifest.file(position).into_iter().for_each(|content| missing.entry(content).or_default().push(position));
-    }
-    for (old, old_manifest) in replaced(earlier) {
-        let old_files = open(old_manifest.clone(), old)?;
-        for (old_position, item) in (0..).zip(old_manifest.items()) {
-            let Some(content) = old_manifest.file(old_position) else { continue };
-            if let Ok(position) = manifest.items().binary_search_by(|it| it.path.cmp(&item.path))
-                && manifest.file(position as u32) == Some(content)
-                && old.placement.may_delete(old_position)
-            {
-                reused.inherited.insert(position as u32);
-            }
-            if let Some(ItemProgress::Partial(groups)) = old.journal.as_ref().and_then(|it| it.items.get(&old_position))
-                && let Some(position) = missing.get_mut(&content).and_then(|positions| {
-                    positions.pop_if(|position| files.adopt_partial_file(*position, &old_files, old_position))
-                })
-            {
-                reused.groups.insert(position, groups.clone());
-            }
-        }
-    }
-    for location in earlier.iter().flat_map(|old| decode_locations(&old.record.placement)) {
-        let Some(content) = location.seen.as_ref().and_then(|it| Some((it.stamp().size_bytes, it.root()?))) else {
-            continue;
-        };
-        let Some(positions) = missing.get_mut(&content) else { continue };
-        while let Some(position) = positions.pop_if(|position| files.copy_local_file(*position, &location.path())) {
-            reused.groups.insert(position, GroupSet::whole(content.0));
-        }
-    }
-    files.sync()?;
-    Ok(reused)
 }
 
 fn complete(

@@ -9,11 +9,14 @@ use rockpool_device::pool::transfers::parse_root;
 use rockpool_peer_core::{Manifest, Root};
 
 use super::LoopEvent;
+use super::offers::all_files_match;
 use super::pool_daemon::PoolDaemon;
 use crate::files::Source;
 
 /// The extension of the file that holds the manifest of the subfolder of the same name.
 const MANIFEST_EXTENSION: &str = "manifest";
+/// The number of mirrored files that a tick looks at on average.
+const FILES_PER_TICK: usize = 200;
 
 /// Returns the content that a subfolder of the mirror is named after.
 fn root_of(folder: &Path) -> Option<Root> {
@@ -64,22 +67,32 @@ impl PoolDaemon {
         }
     }
 
-    /// Looks for changes to the user's downloads that the mirror relies on.
-    pub(super) fn check_stand_ins(&self) {
+    /// Looks for changes to the user's downloads that the mirror relies on, and in turn for lost files of its own.
+    pub(super) fn check_mirrored_files(&self) {
         let roots = self.downloads.standing_in_for_mirror(&self.open).into_iter();
         let sources = Vec::from_iter(roots.filter_map(|root| Some((root, self.storage.sources.get(root)?))));
-        let loop_events = self.loop_events.clone();
+        let mirrored = self
+            .downloads
+            .manager()
+            .records()
+            .filter(|(root, it)| self.open.is_mirrored(it) && self.open.peer().serves_download(*root));
+        let own = Vec::from_iter(mirrored.filter_map(|(root, _)| Some((root, self.storage.sources.get(root)?))));
+        let turns = 1 + own.iter().map(|(_, source)| source.files.len()).sum::<usize>() / FILES_PER_TICK;
+        let (own, loop_events) =
+            (own.into_iter().skip(self.storage.ticks % turns).step_by(turns), self.loop_events.clone());
         self.storage.workers.quick(move || {
-            for (root, source) in sources.into_iter().filter(|(_, source)| !source.is_unchanged()) {
-                let _ = loop_events.blocking_send(LoopEvent::StandInChanged(root, source));
+            let lost =
+                own.filter(|(_, source)| !all_files_match(source, |then, now| then.size_bytes == now.size_bytes));
+            for (root, source) in sources.into_iter().filter(|(_, source)| !source.is_unchanged()).chain(lost) {
+                let _ = loop_events.blocking_send(LoopEvent::CopyChanged(root, source));
             }
         });
     }
 
-    pub(super) fn on_stand_in_changed(&mut self, root: Root, source: &Arc<Source>) {
+    pub(super) fn on_copy_changed(&mut self, root: Root, source: &Arc<Source>) {
         let own_roots = self.storage.own_offers.values().map(|own| own.root);
         if self.storage.sources.is_served_from(root, source) {
-            self.downloads.on_stand_in_changed(&mut self.open, root, own_roots);
+            self.downloads.on_copy_changed(&mut self.open, root, own_roots);
         }
     }
 

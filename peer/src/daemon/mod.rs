@@ -40,6 +40,7 @@ mod mirror;
 mod offer_updates;
 mod offers;
 mod pool_daemon;
+mod reuse;
 mod socket;
 mod source_check;
 mod start;
@@ -172,7 +173,7 @@ enum LoopEvent {
     Hashed(Box<offers::HashedOffer>),
     /// The files of this device's offers have been checked.
     SourcesChecked(Vec<source_check::CheckedOffer>),
-    StandInChanged(Root, std::sync::Arc<crate::files::Source>),
+    CopyChanged(Root, std::sync::Arc<crate::files::Source>),
     /// A range of this content could not be read.
     ReadFailed(Root, Ticket, rockpool_peer_core::ReadFailure),
     /// A downloaded range has been verified and written, or has failed.

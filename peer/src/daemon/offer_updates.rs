@@ -7,19 +7,22 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use rockpool_device::pool::Caller;
+use rockpool_device::pool::{Caller, view};
 use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{Command, EntryId, Input, ReadFailure, Root, Ticket, TransferCommand};
 use tokio::time::Instant;
 
 use super::pool_daemon::{PendingOffer, PoolDaemon};
 use super::source_check::{CheckedOffer, Checker, Finding, OfferToCheck};
-use super::storage::OwnOffer;
+use super::storage::{OwnOffer, may_serve_in_part};
 use super::{LoopEvent, offers};
 use crate::files::{HashProgress, Source};
 
 /// The number of newest offers whose files are watched. Older ones are checked at the start, and when a read fails.
 const WATCHED_OFFERS: usize = 32;
+/// The files of one offer, and the older paused offers, that a tick looks at on average.
+const FILES_PER_TICK: usize = 5_000;
+const PAUSED_OFFERS_PER_TICK: usize = 8;
 /// The number of versions of an offer that may follow each other without a wait.
 const PROMPT_VERSIONS: u32 = 3;
 /// The first wait between versions. It doubles, so that a file that keeps changing does not flood the pool's log.
@@ -60,15 +63,46 @@ impl RunningCheck {
 }
 
 impl PoolDaemon {
+    /// Chooses the offers to check at this tick.
+    pub(super) fn schedule_checks(&mut self) {
+        self.storage.ticks += 1;
+        let (ticks, paused) = (self.storage.ticks, self.open.paused_roots());
+        let turns = 1 + paused.len() / PAUSED_OFFERS_PER_TICK;
+        let is_due = |root: Root, turn: usize| {
+            self.own_offers_of(root).any(|own| turn.is_multiple_of(1 + own.source.files.len() / FILES_PER_TICK))
+        };
+        let paused = paused.skip(ticks % turns).step_by(turns).filter(|root| is_due(*root, ticks / turns));
+        let due = Vec::from_iter(self.watched_roots().into_iter().filter(|root| is_due(*root, ticks)).chain(paused));
+        self.storage.unchecked.extend(due);
+    }
+
+    fn own_offers_of(&self, root: Root) -> impl Iterator<Item = &OwnOffer> {
+        self.open.peer().open_offers_of(root).filter_map(|id| self.storage.own_offers.get(&id))
+    }
+
+    fn is_served_from_own_files(&self, root: Root) -> bool {
+        self.own_offers_of(root).any(|own| self.storage.sources.is_served_from(root, &own.source))
+    }
+
+    /// Pauses an own offer whose files are not as they were, so that the user can fetch it back before the next check.
+    pub(super) fn check_before_get(&mut self, offer: &str) {
+        let Ok((id, _)) = view::find_offer(self.open.peer(), offer) else { return };
+        let Some(root) = self.storage.own_offers.get(&id).map(|own| own.root) else { return };
+        if self.open.paused_roots().all(|it| it != root) && self.own_offers_of(root).all(|it| !it.source.is_unchanged())
+        {
+            self.open.set_offer_paused(root, Some("its files are being checked".into()));
+            self.storage.unchecked.insert(root);
+        }
+    }
+
     /// Starts a check if one is due and may run.
     pub(super) fn check_sources(&mut self) {
         let may_run = self.storage.check.is_none() && self.open.peer().has_checked_own_chain();
-        if !may_run || !std::mem::take(&mut self.storage.is_check_due) || self.storage.own_offers.is_empty() {
+        if !may_run || self.storage.unchecked.is_empty() {
             return;
         }
         let now = Instant::now();
-        let mut roots = self.watched_roots();
-        roots.append(&mut self.storage.unchecked);
+        let roots = std::mem::take(&mut self.storage.unchecked);
         let ids = BTreeSet::from_iter(roots.iter().flat_map(|root| self.open.peer().open_offers_of(*root)));
         let open = ids.iter().filter_map(|id| self.storage.own_offers.get_key_value(id));
         let open = open.filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
@@ -80,6 +114,7 @@ impl PoolDaemon {
                 manifest: own.manifest.clone(),
                 source: own.source.clone(),
                 known: own.changed.clone(),
+                is_awaited: self.storage.unreadable.contains(&own.root),
                 following: self.open.following(*id).cloned(),
             })
             .collect();
@@ -118,11 +153,20 @@ impl PoolDaemon {
     /// Reports a failed read to the state machine. For an own offer it is reported as temporary, since only the check
     /// can tell what became of the file.
     pub(super) fn on_read_failed(&mut self, root: Root, ticket: Ticket, mut failure: ReadFailure) {
-        tracing::warn!(error = %failure, "cannot read an offered file");
+        if self.storage.unreadable.insert(root) {
+            tracing::warn!(error = %failure, "cannot read an offered file");
+            self.storage.unchecked.insert(root);
+        }
         if self.storage.own_offers.values().any(|own| own.root == root) {
             failure = ReadFailure::Failed(failure.to_string());
-            self.storage.unreadable.insert(root);
-            self.storage.is_check_due = true;
+            if !self.is_served_from_own_files(root) {
+                self.storage.forget_source(root);
+            }
+        } else if failure == ReadFailure::SourceChanged
+            && self.storage.sources.get(root).is_some_and(|it| may_serve_in_part(&self.home, self.pool, &it))
+        {
+            failure = ReadFailure::Failed(failure.to_string());
+            self.open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
         }
         self.open.input(Input::RangeRead(ticket, Err(failure)));
     }
@@ -148,10 +192,7 @@ impl PoolDaemon {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed = suspects);
                     let why = format!("{changed} changed");
                     let is_news = intact.contains_key(&root)
-                        || self
-                            .open
-                            .set_offer_paused(root, Some(why.clone()))
-                            .is_none_or(|before| !before.ends_with(" changed"));
+                        || self.pause_offer(root, why.clone()).is_none_or(|before| !before.ends_with(" changed"));
                     if is_news && watched.contains(&root) {
                         let how = self.open.peer().log().whisper_info(id).map_or("", |_| " as a whisper");
                         self.open.warn(format!(
@@ -168,19 +209,29 @@ impl PoolDaemon {
                     self.resume_offer(root, true);
                 }
                 Finding::Unchanged => self.resume_offer(root, false),
-                Finding::StillChanged | Finding::Unavailable(_) if intact.contains_key(&root) => {}
+                Finding::StillChanged | Finding::Unavailable(_) | Finding::Stalled { .. }
+                    if intact.contains_key(&root) => {}
                 // Another offer of the same content may have ended the pause.
                 Finding::StillChanged => {
-                    if let Some(why) = self.open.set_offer_paused(root, Some("its files changed".into())) {
+                    if let Some(why) = self.pause_offer(root, "its files changed".into()) {
                         self.open.set_offer_paused(root, Some(why));
                     }
                 }
                 Finding::Restamped(source) => self.update_source(id, source),
                 Finding::Unavailable(why) => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed.clear());
-                    if self.open.set_offer_paused(root, Some(why.clone())).is_none() && watched.contains(&root) {
+                    if self.pause_offer(root, why.clone()).is_none() && watched.contains(&root) {
                         self.open
                             .warn(format!("{offer} is paused: {why}. It resumes by itself; to end it, withdraw it"));
+                    }
+                }
+                Finding::Stalled { why, is_whole } => {
+                    let before = match is_whole {
+                        true => self.open.set_offer_paused(root, Some(why.clone())),
+                        false => self.pause_offer(root, why.clone()),
+                    };
+                    if before.as_ref() != Some(&why) {
+                        self.open.warn(format!("{offer} is paused, and no new files go out: {why}"));
                     }
                 }
                 Finding::Changed { manifest, source, changed, .. } => {
@@ -219,9 +270,12 @@ impl PoolDaemon {
     pub(super) fn publish_offer(&mut self, command: Command, mut pending: PendingOffer) {
         // A whispered offer ends by a retraction, which would erase its caption.
         let (log, directory) = (self.open.peer().log(), self.open.peer().directory());
-        let has_words = |id| log.whisper_info(id).is_some() && log.offer_preview(directory, id).is_some();
+        let has_caption = |id| self.open.peer().offer_as_message(id).is_some_and(|it| !it.text.text.is_empty());
+        let has_words =
+            |id| log.whisper_info(id).is_some() && (log.offer_preview(directory, id).is_some() || has_caption(id));
         pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some() && !has_words(*id));
         // Register the source before announcing the offer, since a request may arrive immediately.
+        self.storage.unreadable.remove(&pending.own.root);
         self.storage.sources.share(pending.own.root, pending.own.source.clone());
         let command = self.open.ask(command);
         pending.replaces.iter().for_each(|old| self.open.submit(Command::Withdraw(*old), Caller::nobody()));
@@ -243,6 +297,14 @@ impl PoolDaemon {
                 tracing::warn!(%error, "cannot store an offer's file metadata; the files will be read again next time");
             }
         });
+    }
+
+    /// Returns the earlier reason, if the offer was paused already.
+    fn pause_offer(&mut self, root: Root, why: String) -> Option<String> {
+        if self.is_served_from_own_files(root) {
+            self.open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
+        }
+        self.open.set_offer_paused(root, Some(why))
     }
 
     fn resume_offer(&mut self, root: Root, may_have_failed_reads: bool) {

@@ -48,10 +48,11 @@ pub(super) struct HashedOffer {
 pub(super) struct OfferContent {
     pub(super) manifest: Manifest,
     pub(super) source: Source,
-    /// This device's offers of the same paths whose files have changed since, newest first.
+    /// This device's offers of the same paths whose files have changed or been added to since, newest first.
     pub(super) replaces: Vec<EntryId>,
     /// Whether this device offers the same content from files that have been moved or touched since.
     pub(super) is_relocated: bool,
+    pub(super) ignore_hash: String,
     pub(super) warnings: Vec<String>,
 }
 
@@ -75,11 +76,12 @@ pub(super) fn spawn_offer_hashing(
             // A copy can keep a file's size and time.
             let hash = |item: &Item| if let ItemKind::File { root, .. } = item.kind { Some(root) } else { None };
             let items = content.manifest.items();
-            let differs = |old: &Item| {
-                items.binary_search_by(|it| it.path.cmp(&old.path)).is_ok_and(|at| hash(&items[at]) != hash(old))
-            };
+            let find = |old: &Item| items.binary_search_by(|it| it.path.cmp(&old.path));
+            let differs = |old: &Item| find(old).is_ok_and(|at| hash(&items[at]) != hash(old));
+            let has_grown = |old: &[Item]| old.len() < items.len() && old.iter().all(|it| find(it).is_ok());
             let outdated = earlier.iter().rev().filter(|(_, manifest, old)| {
-                top_paths(manifest, old) == tops && (!old.is_unchanged() || manifest.items().iter().any(differs))
+                top_paths(manifest, old) == tops
+                    && (has_grown(manifest.items()) || !old.is_unchanged() || manifest.items().iter().any(differs))
             });
             let root = content.manifest.root();
             let is_relocated = earlier.iter().any(|(_, manifest, old)| manifest.root() == root && !old.is_unchanged());
@@ -180,10 +182,19 @@ fn build_offer_content(
     if !source.is_unchanged() {
         return Err(ApiError::new(ErrorCode::Invalid, "a file changed or disappeared during hashing: try again"));
     }
-    Ok(OfferContent { source, replaces: Vec::new(), is_relocated: false, warnings, manifest })
+    Ok(OfferContent {
+        source,
+        replaces: Vec::new(),
+        is_relocated: false,
+        ignore_hash: filter.ignore_hash(),
+        warnings,
+        manifest,
+    })
 }
 
-fn into_item_and_source(HashedFile { found, outboard, zero_bytes }: HashedFile) -> (Item, Option<SourceFile>) {
+pub(super) fn into_item_and_source(
+    HashedFile { found, outboard, zero_bytes }: HashedFile,
+) -> (Item, Option<SourceFile>) {
     let (path, mode) = (found.name, found.mode);
     let Some((stamp, outboard)) = found.stamp.zip(outboard) else {
         return (Item { path, kind: ItemKind::Folder { mode } }, None);

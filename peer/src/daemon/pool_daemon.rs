@@ -67,10 +67,10 @@ pub(super) struct PendingOffer {
 impl PoolDaemon {
     pub(super) fn on_tick(&mut self) {
         self.storage.follow_replaced_offers(self.open.peer());
-        self.storage.is_check_due = true;
+        self.schedule_checks();
         self.open.end_retracted_followings();
         self.start_automatic_downloads();
-        self.check_stand_ins();
+        self.check_mirrored_files();
         self.erase_trashed_offers();
         self.storage.remove_unused_spools();
         self.downloads.drop_gone_callers(&self.open);
@@ -169,7 +169,7 @@ impl PoolDaemon {
                 self.open.path_found(id, LinkPath { way: way.name().to_owned(), over, address, why: way.why() });
             }
             LoopEvent::Hashed(prepared) => self.on_offer_hashed(*prepared),
-            LoopEvent::StandInChanged(root, source) => self.on_stand_in_changed(root, &source),
+            LoopEvent::CopyChanged(root, source) => self.on_copy_changed(root, &source),
             LoopEvent::SourcesChecked(results) => self.on_sources_checked(results),
             LoopEvent::Written(root, ticket, result) => {
                 let result = result.inspect_err(|error| tracing::warn!(%error, "cannot write downloaded data"));

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_device::pool::{ClusterConnection, Downloads, Environment, OpenOptions, OpenPool};
-use rockpool_peer_core::{DeviceKeys, EntryId, Member, RestoredState, Root};
+use rockpool_device::pool::{Caller, ClusterConnection, Downloads, Environment, OpenOptions, OpenPool};
+use rockpool_peer_core::{Command, DeviceKeys, EntryId, Member, RestoredState, Root, TransferCommand};
 use rockpool_proto::{DeviceId, PoolId};
 use tokio::sync::mpsc;
 
 use super::pool_daemon::PoolDaemon;
-use super::storage::{OwnOffer, Storage, store_error};
+use super::storage::{OwnOffer, Storage, may_serve_in_part, store_error};
 use super::{LoopEvent, offers};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
@@ -35,6 +35,8 @@ pub(super) struct LoadedState {
     downloads: Downloads,
     /// The files that serve each restored offer and download.
     served: Vec<(Root, Arc<Source>)>,
+    /// The downloads among them that have lost files.
+    incomplete: Vec<Root>,
     /// Whether the home once had a store, which is gone.
     is_store_lost: bool,
 }
@@ -53,7 +55,7 @@ pub(super) fn open(
     connect: impl FnOnce(DeviceId) -> ClusterConnection,
 ) -> Result<PoolDaemon, ApiError> {
     let LoadedState { home, pool, pool_name, loop_events, lock, store, sources, .. } = loaded;
-    let LoadedState { restored, own_offers, downloads, served, is_store_lost, .. } = loaded;
+    let LoadedState { restored, own_offers, downloads, served, incomplete, is_store_lost, .. } = loaded;
     let opening =
         OpenOptions { home: Home::clone(&home), pool, pool_name: pool_name.clone(), restored, pid: std::process::id() };
     // The only loop event that can be queued so far is a store read error. It is fatal: a truncated history would make
@@ -81,7 +83,7 @@ pub(super) fn open(
             own_offers,
             downloads: HashMap::new(),
             check: None,
-            is_check_due: false,
+            ticks: 0,
             spools,
             store,
             lock,
@@ -100,6 +102,9 @@ pub(super) fn open(
     daemon.load_mirror_manifests();
     daemon.downloads.serve_whispered(&mut daemon.open, |root| daemon.storage.sources.contains(root));
     served.iter().for_each(|(root, source)| daemon.share_file_times(*root, source));
+    for root in incomplete {
+        daemon.open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
+    }
     daemon.downloads.resume(&daemon.open);
     if is_store_lost {
         let path = daemon.home.store_path();
@@ -157,7 +162,7 @@ pub(super) fn load(
     let members = members.iter().filter_map(|member| Member::from_wire(member).ok()).collect();
 
     let mut restored = RestoredState { view, members, ..RestoredState::default() };
-    let (mut own_offers, mut served) = (BTreeMap::new(), Vec::new());
+    let (mut own_offers, mut served, mut incomplete) = (BTreeMap::new(), Vec::new(), Vec::new());
     for (counter, record) in store.offers(pool).map_err(store_error)? {
         let id = EntryId { device: keys.device_id(), counter };
         // An offer is restored whatever became of its files. The first check pauses or replaces it.
@@ -171,12 +176,17 @@ pub(super) fn load(
     }
     let downloads = store.managed_downloads(pool).map_err(store_error)?;
     for (root, record) in &downloads {
-        // Files of the right size are seeded. If their content has changed, the first read of it ends the seeding.
+        // Files of the right size are seeded. If their content has changed, the first read shows that.
         if let Some(manifest) = record.whole_copy()
             && let Some(source) = offers::restore_source(manifest, &decode_locations(&record.placement))
-            && offers::all_files_match(&source, |then, now| then.size_bytes == now.size_bytes)
         {
+            let is_whole = offers::all_files_match(&source, |then, now| then.size_bytes == now.size_bytes);
+            let has_any = || source.files.iter().flatten().any(|file| file.path.is_file());
+            if !(is_whole || (has_any() && may_serve_in_part(&home, pool, &source))) {
+                continue;
+            }
             if !sources.contains(*root) {
+                incomplete.extend((!is_whole).then_some(*root));
                 let source = Arc::new(source);
                 sources.share(*root, source.clone());
                 served.push((*root, source));
@@ -199,6 +209,7 @@ pub(super) fn load(
         own_offers,
         downloads,
         served,
+        incomplete,
         is_store_lost,
     })
 }

@@ -14,7 +14,7 @@ use super::offer_updates::{RunningCheck, VersionPace};
 use super::source_check::Suspects;
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{Download, Source, Sources, Spool, Workers};
-use crate::home::DaemonLock;
+use crate::home::{DaemonLock, HomeFolder};
 use crate::store::{Store, StoreError};
 
 /// An offer made by this device, with the files that serve it.
@@ -47,9 +47,10 @@ pub(super) struct Storage {
     /// The files of the downloads that the download manager has open.
     pub(super) downloads: HashMap<Root, Arc<Download>>,
     pub(super) check: Option<RunningCheck>,
-    pub(super) is_check_due: bool,
-    /// The offered content whose files were not checked since the start, and that which could not be read.
+    pub(super) ticks: usize,
+    /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,
+    /// The offered content that somebody has failed to read.
     pub(super) unreadable: BTreeSet<Root>,
     /// How long a changed file must stay the same before it is hashed.
     pub(super) settle_time: Duration,
@@ -138,9 +139,9 @@ impl Storage {
         }
     }
 
-    /// Serves a finished download's files, unless an offer of this device has the same content.
-    pub(super) fn serve_download(&self, root: Root, source: Source) {
-        if self.own_offers.values().all(|own| own.root != root) {
+    /// Serves a finished download's files, unless an offer of this device has the same content and is not paused.
+    pub(super) fn serve_download(&self, root: Root, source: Source, is_paused: bool) {
+        if is_paused || self.own_offers.values().all(|own| own.root != root) {
             self.sources.share(root, Arc::new(source));
         }
     }
@@ -155,6 +156,11 @@ impl Storage {
         }
         drop(lock);
     }
+}
+
+/// Returns whether a download is still served when a file of it has changed. A mirror fetches a whole copy instead.
+pub(super) fn may_serve_in_part(home: &HomeFolder, pool: PoolId, source: &Source) -> bool {
+    source.files.iter().flatten().nth(1).is_some() && matches!(home.mirror_limit(pool), Ok(None))
 }
 
 pub(super) fn store_error(error: StoreError) -> ApiError {

@@ -1,5 +1,6 @@
 //! Decides which files a walk leaves out, by the user's patterns and by the ignore files that it meets.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -20,6 +21,8 @@ pub(crate) struct Filter {
     skips_ignore_files: bool,
     /// The patterns of the enclosing folders' ignore files, outermost first, each with its folder's depth.
     inherited: Vec<(usize, Pattern)>,
+    /// A hash of the path and text of each ignore file that was read.
+    ignore_files: BTreeSet<[u8; 32]>,
 }
 
 impl Filter {
@@ -38,6 +41,11 @@ impl Filter {
         self.exclude.iter().filter_map(|(_, text)| text.as_deref())
     }
 
+    /// Returns a hash of the ignore files that the walk has obeyed.
+    pub(crate) fn ignore_hash(&self) -> String {
+        blake3::hash(Vec::from_iter(self.ignore_files.iter().copied()).as_flattened()).to_string()
+    }
+
     /// Reads the ignore files of a folder whose path in the offer has `depth` names. One that cannot be read is an
     /// error, since going on would offer files that the user meant to keep.
     pub(super) fn enter_folder(&mut self, folder: &Path, depth: usize) -> Result<(), WalkError> {
@@ -54,6 +62,8 @@ impl Filter {
             }
             let unfit = |why: String| WalkError::Unfit { path: path.clone(), why };
             let text = read_text(&path).map_err(|error| unfit(format!("this ignore file cannot be read: {error}")))?;
+            self.ignore_files
+                .insert(blake3::hash(&[path.as_os_str().as_encoded_bytes(), b"\0", text.as_bytes()].concat()).into());
             for (number, line) in numbered_lines(&text) {
                 match Pattern::parse(trim_line(line)) {
                     _ if trim(line).starts_with('#') => {}

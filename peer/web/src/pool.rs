@@ -56,7 +56,6 @@ pub(crate) async fn start(
         .iter()
         .filter_map(|it| Member::from_wire(it).ok())
         .collect();
-    // The state machine withdraws this device's other offers, which a previous tab made without a copy.
     let restored = RestoredState {
         view: records.mirror.clone(),
         members,

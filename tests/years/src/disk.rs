@@ -11,9 +11,11 @@ pub(crate) type Content = usize;
 /// Files by their relative paths.
 pub(crate) type Tree = BTreeMap<PathBuf, Content>;
 
-/// Sizes differ, so that a change shows however coarse the file system's times are. Some span two chunk groups.
+/// Sizes differ, so that a change shows however coarse the file system's times are. Some span two chunk groups, and two
+/// in a row share most of many, so that one can be the base of the other.
 fn bytes_of(content: Content) -> String {
-    format!("{content:07}\n").repeat(content + if content.is_multiple_of(4) { 2_100 } else { 1 })
+    let shared = "-".repeat(if matches!(content % 12, 5 | 6) { 270_000 } else { 0 });
+    format!("{content:07}\n").repeat(content + if content.is_multiple_of(4) { 2_100 } else { 1 }) + &shared
 }
 
 pub(crate) fn write(path: &Path, content: Content) -> Result<()> {

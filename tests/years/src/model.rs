@@ -65,6 +65,8 @@ pub(crate) struct Files {
     /// Unknown if the sender got no answer, and for the versions of a followed offer.
     pub(crate) id: Option<String>,
     pub(crate) is_followed: bool,
+    /// The file name that the sender has left out.
+    pub(crate) excluded: Option<&'static str>,
 }
 
 #[derive(Default)]

@@ -6,6 +6,7 @@
 //! 4. What a mark or a status claims is true.
 //! 5. When devices meet, they converge, and no job stays stuck without saying so.
 //! 6. A person's devices converge: on whispers, read positions and settings.
+//! 7. A file can be fetched while its sender, or a mirror with the whole offer, has it and is online.
 
 use std::collections::{BTreeMap, BTreeSet};
 

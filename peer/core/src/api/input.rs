@@ -130,6 +130,12 @@ pub enum TransferCommand {
     SetFileTimes(Root, Vec<i64>),
     /// Announce served content again after its files were unreadable, so that waiting devices retry at once.
     Announce(Root),
+    /// Tell other devices that some files of this served content are unreadable, until it is announced again.
+    #[doc(hidden)]
+    MarkIncomplete(Root),
+    /// Give a download the hash trees of the earlier versions that are in its partial files, by manifest position.
+    #[doc(hidden)]
+    ProvideBases(DownloadId, std::collections::BTreeMap<u32, crate::transfer::Outboard>),
     /// Do not seed this download when it ends, because it leaves files out.
     MarkPartial(DownloadId),
     /// Write an empty entry if ending this offer now would mark an unrelated one as its next version.

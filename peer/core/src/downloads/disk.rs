@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::record::DownloadRecord;
-use crate::transfer::GroupSet;
+use crate::transfer::{GroupSet, Outboard};
 use crate::{DownloadId, Manifest, Reply, Root, StoreRange, Ticket};
 
 /// Identifies a disk operation or command of the download manager. The driver returns the token exactly once, in
@@ -93,6 +93,9 @@ pub struct Reused {
     pub groups: BTreeMap<u32, GroupSet>,
     /// The complete files that a replaced download created, and that therefore are not the user's own.
     pub inherited: BTreeSet<u32>,
+    /// The hash trees of the earlier versions that are now synced in the partial files of missing items.
+    #[doc(hidden)]
+    pub bases: BTreeMap<u32, Outboard>,
 }
 
 impl From<Reply> for Outcome {

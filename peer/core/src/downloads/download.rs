@@ -1,6 +1,6 @@
 //! The life cycle of one download: a queue of tasks, and the one operation (its step) whose result the download awaits.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use super::options::Options;
 use super::outbox::{ManagerOutput, Outbox};
 use super::record::{Destination, DownloadRecord, RecordState};
 use super::request::{Answer, Listing, Offer, RequestError, RequestId, Status};
-use crate::transfer::ItemProgress;
+use crate::transfer::{ItemProgress, Outboard};
 use crate::{
     Command, DownloadFailure, DownloadId, DownloadJournal, EntryId, Input, Manifest, Now, Root, StoreRange, Time,
     TransferCommand,
@@ -53,6 +53,8 @@ struct Attempt {
     is_paused: bool,
     /// Whether the attempt wants files that an earlier one left out.
     is_reselected: bool,
+    /// See [`Reused::bases`].
+    bases: BTreeMap<u32, Outboard>,
     /// When the first transfer started.
     started: Option<Time>,
     received_bytes: u64,
@@ -231,6 +233,10 @@ impl<E: Clone + Display> Download<E> {
             }
             (Step::Allocating | Step::SavingFolders, _) => {
                 let transfer = self.transfer().expect("only a transfer has its files prepared");
+                let bases = std::mem::take(&mut self.attempt().bases);
+                if !bases.is_empty() {
+                    out.command(Command::Transfer(TransferCommand::ProvideBases(transfer, bases)));
+                }
                 out.push(ManagerOutput::Peer(Input::DownloadPrepared(transfer, Ok(()))));
             }
             (Step::Pausing(request), _) => self.mark_stopped(request, out),
@@ -364,6 +370,7 @@ impl<E: Clone + Display> Download<E> {
             is_requested: request.is_some(),
             is_paused: false,
             is_reselected,
+            bases: BTreeMap::new(),
             started: None,
             received_bytes: 0,
             done_bytes: 0,
@@ -394,6 +401,7 @@ impl<E: Clone + Display> Download<E> {
     fn apply_audit(&mut self, files: &[FileState], reused: Reused) {
         let mut claimed = self.record.journal.take().map(|journal| journal.items).unwrap_or_default();
         claimed.extend(reused.groups.into_iter().map(|(position, groups)| (position, ItemProgress::Partial(groups))));
+        self.attempt().bases = reused.bases;
         let skipped;
         (skipped, self.skipped) = skipped_files(&self.record);
         // A file that is left out is not examined, so it counts as the user's own until it is wanted and found missing.

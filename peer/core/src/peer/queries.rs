@@ -17,7 +17,7 @@ use crate::log::{Board, Ignore, Message, MessageLog};
 use crate::network::capabilities::Capabilities;
 use crate::roster::{Directory, Roster};
 use crate::transfer::manifest::Manifest;
-use crate::transfer::{DownloadId, Root};
+use crate::transfer::{DownloadId, LocalCopy, Root};
 
 impl Peer {
     // ---- Members and links -------------------------------------------------------------------------------------------
@@ -336,9 +336,21 @@ impl Peer {
         self.transfers.downloads.is_waiting(root)
     }
 
+    /// Returns the files of a download that a reachable seeder has failed to read, by manifest position.
+    #[doc(hidden)]
+    pub fn unreadable_files(&self, id: DownloadId) -> BTreeSet<u32> {
+        self.transfers.downloads.unreadable_files(id)
+    }
+
+    /// Returns the files on this device that the download of an offer may copy instead of fetching them.
+    #[doc(hidden)]
+    pub fn local_copies(&self, offer: EntryId, manifest: &Manifest) -> Vec<LocalCopy> {
+        self.transfers.seeding.local_copies(&self.log, self.directory(), offer, manifest)
+    }
+
     /// Counts the reachable seeders of `root`: linked devices that offer or announce it, and this device.
     pub fn seeders_in_reach(&self, root: Root) -> usize {
-        self.transfers.reachable_seeders(&self.links, &Vec::from_iter(self.open_offers_of(root)), root)
+        self.transfers.reachable_seeders(&self.links, &self.log, &Vec::from_iter(self.open_offers_of(root)), root)
     }
 
     /// Returns the bytes of file data that this device holds, or has requested, as a relay for others.

@@ -15,6 +15,7 @@
 //! * `bulk`: the binary layout of bulk frames.
 //! * `download`: the state machine that decides what to request from which seeder.
 //! * `rate_limit`: the user's limit on the rate of uploads or downloads.
+//! * `content_index`: what this device holds, by hash.
 //! * `seeder`: the state machine that decides which request to serve next.
 //! * `segments`, `partial_tree`: what a downloader announces, and proves, before it has the whole content.
 //! * `relay`: the state machine that fetches and caches ranges for other devices.
@@ -26,6 +27,7 @@
 
 pub(crate) mod bulk;
 mod command;
+mod content_index;
 pub(crate) mod download;
 mod event;
 mod groups;
@@ -42,6 +44,10 @@ pub(crate) mod work;
 
 pub use bulk::{BulkFrame, GROUP_BYTES, GroupHash};
 pub use command::{FileCommand, Ticket};
+#[doc(hidden)]
+pub use content_index::LocalCopy;
+#[doc(hidden)]
+pub use download::delta::useful_base;
 pub(crate) use event::DownloadEvent;
 pub use event::{DownloadFailure, DownloadId};
 pub use groups::GroupSet;

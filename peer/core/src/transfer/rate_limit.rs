@@ -48,6 +48,13 @@ impl RateLimit {
         }
     }
 
+    /// Gives back bytes that were charged, and will not come.
+    pub(crate) fn refund(&mut self, bytes: u64) {
+        if let Some(rate) = self.bytes_per_second {
+            self.next_at = Time(self.next_at.0.saturating_sub(bytes.saturating_mul(1_000_000) / rate));
+        }
+    }
+
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         self.retry_at
     }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rockpool_proto::DeviceId;
 
+use super::content_index::ContentIndex;
 use super::download::TransferCounters;
 use super::tree::{is_block_range, range_bytes};
 use super::{GroupRange, ReadFailure, ReadPiece, ReadRange, Root, Ticket};
@@ -58,7 +59,7 @@ struct PendingRead {
 /// The manifests that this device serves in the pool, and the queued requests for them.
 #[derive(Debug, Default)]
 pub(crate) struct Seeder {
-    manifests: BTreeMap<Root, Arc<Manifest>>,
+    pub(crate) content: ContentIndex,
     queues: BTreeMap<DeviceId, DeviceQueue>,
     /// The device whose request was served last.
     turn: Option<DeviceId>,
@@ -75,12 +76,12 @@ pub(crate) enum ReadOutcome {
 
 impl Seeder {
     pub(crate) fn add_manifest(&mut self, manifest: Arc<Manifest>) {
-        self.manifests.insert(manifest.root(), manifest);
+        self.content.insert(manifest);
     }
 
     /// Stops serving `root`, and returns the requests that will not be answered.
     pub(crate) fn remove_manifest(&mut self, root: Root) -> Vec<(DeviceId, u32)> {
-        self.manifests.remove(&root);
+        self.content.remove(root);
         let mut refused = Vec::new();
         for (device, queue) in &mut self.queues {
             queue.requests.retain(|waiting| {
@@ -95,11 +96,11 @@ impl Seeder {
     }
 
     pub(crate) fn manifest(&self, root: Root) -> Option<&Arc<Manifest>> {
-        self.manifests.get(&root)
+        self.content.manifest(root)
     }
 
     pub(crate) fn roots(&self) -> impl Iterator<Item = Root> {
-        self.manifests.keys().copied()
+        self.content.roots()
     }
 
     pub(crate) fn handle_request(
@@ -109,7 +110,7 @@ impl Seeder {
         root: Root,
         pieces: Vec<(u32, GroupRange)>,
     ) -> Result<(), RefusedReason> {
-        let manifest = self.manifests.get(&root).ok_or(RefusedReason::NotSeeded)?;
+        let manifest = self.content.manifest(root).ok_or(RefusedReason::NotSeeded)?;
         self.queue_request(device, request, root, validate_pieces(manifest, pieces)?)
     }
 

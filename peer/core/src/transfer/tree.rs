@@ -72,7 +72,7 @@ pub(super) fn parent_hash(left: &GroupHash, right: &GroupHash) -> GroupHash {
 ///
 /// Only [`Outboard::group_hashes`] needs to be stored: 32 bytes per 16 KiB, at offset `32 * group`, so a download can
 /// fill it in any order.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outboard {
     size_bytes: u64,
     root: Root,
@@ -144,7 +144,7 @@ impl Outboard {
         self.hashes[at..at + HASH_BYTES].try_into().expect("the slice is one hash long")
     }
 
-    fn subtree_hash(&self, start: u64, count: u64) -> GroupHash {
+    pub(super) fn subtree_hash(&self, start: u64, count: u64) -> GroupHash {
         if count == 1 {
             return self.leaf_hash(start);
         }

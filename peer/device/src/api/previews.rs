@@ -29,7 +29,7 @@ pub struct CaptionedOffer {
     /// Also obeys `.gitignore` files, and leaves out `.git`. Not for whispers.
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub gitignore: bool,
-    /// Offers a new version whenever one of these files changes. A tab has only copies, which never change.
+    /// Offers a new version whenever a file changes or is added. A tab has only copies, which never change.
     #[doc(hidden)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub follow: bool,

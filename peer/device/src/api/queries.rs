@@ -26,6 +26,8 @@ pub enum Query {
     },
     /// Returns the account id of each device that is no longer in the pool, by device id.
     FormerDevices,
+    /// Returns those of these offer ids that no open offer has. A list of offers may leave out open ones.
+    EndedOffers { offers: Vec<String> },
 }
 
 /// Where a part of the timeline is.
@@ -52,6 +54,7 @@ pub enum Answer {
     Timeline(Vec<TimelineItem>),
     ReadPosition(Option<ReadPosition>),
     FormerDevices(BTreeMap<String, String>),
+    EndedOffers(Vec<String>),
 }
 
 /// A message or an offer. In JSON, only an offer has the key `offer`.

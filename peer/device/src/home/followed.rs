@@ -11,12 +11,18 @@ const FILE_NAME: &str = "following.json";
 
 /// What one `send --follow` has consented to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 #[doc(hidden)]
 pub struct Following {
     /// The paths that were sent, with all links resolved. Empty once following has ended.
     pub paths: Vec<String>,
+    /// The same paths as the user gave them, which name the offer's items.
+    pub given_paths: Vec<std::path::PathBuf>,
+    /// A hash of the ignore files within them. New files go out only under these rules.
+    pub ignore_hash: String,
     pub exclude: Vec<String>,
     pub gitignore: bool,
+    pub portable: bool,
     /// The membership that it was given in, as `Member::since_change`.
     pub(crate) membership: Option<u64>,
     /// The counters and hashes of the entries that have offered the files, oldest first.

@@ -36,6 +36,9 @@ pub(crate) struct AcceptRule {
     /// The later offers that have been handled: each entry's counter and hash.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) handled: BTreeSet<(u64, String)>,
+    /// The devices that its owner had when the rule was made, and the later ones that the user was told of.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) known_devices: Option<BTreeSet<String>>,
 }
 
 impl TransferSettings {

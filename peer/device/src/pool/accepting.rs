@@ -5,6 +5,7 @@
 //! them up, since an unfinished download may be lost in a crash or give way to another version.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use rockpool_peer_core::downloads::{
     Destination, DownloadManager, DownloadRecord, Offer, Options, RecordState, Replace, Request,
@@ -17,13 +18,15 @@ use rockpool_trust::EntryPin;
 
 use super::open::OpenPool;
 use super::{offer_versions, view};
-use crate::api::ApiError;
+use crate::api::{ApiError, DeviceView};
 use crate::home::transfers::AcceptRule;
 
 /// The number of downloads with a source at which accepted offers wait.
 const BUSY_DOWNLOADS_MAX: usize = 16;
 /// The same, counting those without a source. It leaves room for the user's own.
 const DOWNLOADS_MAX: usize = 48;
+/// How often failed downloads are tried again, as after a full disk. Each failure is a warning.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(3_600);
 
 /// What to do about an offer.
 pub(super) enum Decision {
@@ -81,6 +84,29 @@ pub(super) fn skip_known_offers(peer: &Peer, device: DeviceId, mut rule: AcceptR
     rule
 }
 
+/// Warns once of a device that offers files, and that the owner of an accepted one has added since.
+pub(super) fn warn_of_later_device(open: &mut OpenPool, device: DeviceId) {
+    let rules = open.accept_rules();
+    if device == open.peer().device_id() || rules.iter().any(|(it, _)| *it == device) {
+        return;
+    }
+    let mut is_news = false;
+    for (accepted, mut rule) in rules {
+        if open.peer().directory().same_account(accepted, device)
+            && rule.known_devices.as_mut().is_some_and(|known| known.insert(device.to_string()))
+        {
+            is_news = true;
+            open.update_accept_rule(rule);
+        }
+    }
+    if is_news {
+        let DeviceView { device, author, .. } = view::device_view(open.peer(), device);
+        open.warn(format!(
+            "{device} ({author}) is a new device, so its files are not accepted. To change that, accept it too"
+        ));
+    }
+}
+
 /// Returns whether the user has a finished download of this content.
 pub(super) fn has_arrived(open: &OpenPool, manager: &DownloadManager<ApiError>, root: Root) -> bool {
     manager.is_idle(root)
@@ -105,8 +131,10 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
             && it.options.only.is_empty()
             && it.offer != Some(id)
     };
+    let has_failed =
+        |it: &DownloadRecord| it.failure.is_some() && it.destination.folder == rule.to && it.options.only.is_empty();
     let record = manager.record(offer.root).filter(|it| it.state != RecordState::Gone);
-    if let Some(users) = record.filter(|it| !open.is_mirrored(it) && !is_sent_again(it)) {
+    if let Some(users) = record.filter(|it| !open.is_mirrored(it) && !is_sent_again(it) && !has_failed(it)) {
         return if users.is_unfinished() { Decision::Wait } else { Decision::Skip(None) };
     }
     if open.mirror.as_ref().is_some_and(|mirror| mirror.queued.contains(&offer.root)) {

@@ -48,11 +48,10 @@ pub struct Downloads {
     follows_versions: bool,
     /// The callers of superseded downloads, which continue with the new version once the old one is idle.
     following: BTreeMap<Root, Vec<Caller>>,
-    /// The mirror's records that unfinished downloads have taken over, and copy their files from.
-    mirrored: BTreeMap<Root, DownloadRecord>,
     displaced: Displaced,
-    /// The accepted offers that were requested and have not arrived. One that fails stays pending for the next start.
+    /// The accepted offers that were requested and have not arrived, and when those that have failed are next tried.
     requested: BTreeSet<(EntryId, Root)>,
+    retry_at: Time,
     /// The downloads that the user has just cancelled or deleted, which settles their accepted offers.
     dismissed: BTreeSet<Root>,
     is_accepting_stuck: bool,
@@ -105,9 +104,9 @@ impl Downloads {
             listed_manifest,
             follows_versions: false,
             following,
-            mirrored: BTreeMap::new(),
             displaced: Displaced::default(),
             requested: BTreeSet::new(),
+            retry_at: Time::default(),
             dismissed: BTreeSet::new(),
             is_accepting_stuck: false,
         }
@@ -153,16 +152,7 @@ impl Downloads {
         manifest: &Manifest,
         record: &DownloadRecord,
     ) -> Vec<EarlierDownload> {
-        let (root, mut earlier) = (
-            manifest.root(),
-            offer_versions::earlier_downloads(open.peer(), &self.manager, &self.displaced, manifest, record),
-        );
-        earlier.extend(self.mirrored.get(&root).map(|it| EarlierDownload {
-            root,
-            record: it.clone(),
-            is_replaced: false,
-        }));
-        earlier
+        offer_versions::earlier_downloads(open.peer(), &self.manager, &self.displaced, manifest, record)
     }
 
     /// Drops a download that another has replaced.
@@ -189,6 +179,12 @@ impl Downloads {
         let was_stuck = std::mem::take(&mut self.is_accepting_stuck);
         let dismissed = std::mem::take(&mut self.dismissed);
         self.requested.retain(|(id, _)| !open.peer().log().is_withdrawn(open.peer().directory(), *id));
+        if self.retry_at <= open.machine.time() {
+            self.retry_at = open.machine.time().after(accepting::RETRY_INTERVAL);
+            self.requested.retain(|(_, root)| {
+                self.manager.record(*root).is_none_or(|it| it.failure.is_none() && !open.is_mirrored(it))
+            });
+        }
         for (device, mut rule) in open.accept_rules() {
             let mut pending = accepting::pending_offers(open.peer(), device, &rule);
             let is_settled = |&mut (id, root): &mut (EntryId, Root)| {
@@ -250,9 +246,10 @@ impl Downloads {
 
     /// Stops serving a changed download, so that the mirror fetches its own copy. Own offers are checked separately.
     #[doc(hidden)]
-    pub fn on_stand_in_changed(&mut self, open: &mut OpenPool, root: Root, mut own_roots: impl Iterator<Item = Root>) {
+    pub fn on_copy_changed(&mut self, open: &mut OpenPool, root: Root, mut own_roots: impl Iterator<Item = Root>) {
         if self.manager.is_idle(root) && own_roots.all(|own| own != root) {
             open.submit(Command::Unseed(root), Caller::nobody());
+            open.mirror.iter_mut().for_each(|mirror| mirror.retry_at = Time::default());
             self.update_mirror(open);
         }
     }
@@ -508,14 +505,6 @@ impl Downloads {
         Ok(Reply::Downloads(rows.collect()))
     }
 
-    /// Returns the record of a whole copy in the mirror, or of the user's download that has taken it over.
-    fn mirror_copy(&self, open: &OpenPool, root: Root) -> Option<&DownloadRecord> {
-        let has_copy = open.mirror.as_ref().is_some_and(|it| it.folder_of_whole_copy(root).is_some());
-        self.manager.record(root).filter(|it| {
-            (has_copy || open.is_mirrored(it)) && it.seedable().is_some() && open.peer().serves_download(root)
-        })
-    }
-
     /// Keeps what is still needed of the record that a download into `folder` takes over.
     fn before_get(&mut self, open: &OpenPool, root: Root, folder: &Path) {
         let Some(record) = self.manager.record(root).filter(|it| it.state == RecordState::Finished) else { return };
@@ -526,9 +515,6 @@ impl Downloads {
         }
         if self.follows_versions && !open.is_mirrored(record) {
             self.displaced.add(root, record);
-        }
-        if let Some(copy) = self.mirror_copy(open, root).cloned() {
-            self.mirrored.insert(root, copy);
         }
     }
 
@@ -556,7 +542,6 @@ impl Downloads {
         self.drop_gone_callers(open);
         match request.map(|it| self.guard_whispered(open, it)) {
             Ok(request) => {
-                self.mirrored.retain(|root, _| self.manager.record(*root).is_some_and(DownloadRecord::is_unfinished));
                 if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request {
                     self.before_get(open, offer.root, &destination.folder);
                 }

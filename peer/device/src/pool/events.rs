@@ -25,6 +25,10 @@ impl OpenPool {
         }
         let event = match event {
             CoreEvent::Entry(entry) => {
+                if self.machine.peer.log().offer(entry.id).is_some() && !view::is_blocked(&self.machine.peer, entry.id)
+                {
+                    super::accepting::warn_of_later_device(self, entry.id.device);
+                }
                 self.offer_roots.extend(self.machine.peer.log().offer(entry.id).map(|it| (entry.id, it.manifest_root)));
                 super::conversation::entry_event(&self.machine.peer, &entry, self.machine.now_ms()).filter(|news| {
                     !matches!(news, Event::Offer(_)) || !view::is_unavailable(&self.machine.peer, entry.id)
@@ -102,7 +106,10 @@ impl OpenPool {
                     download,
                     DownloadUpdate::Progress(ProgressCounts { done_bytes, total_bytes, done_files, seeders }),
                 ),
-            CoreEvent::DownloadWaiting(id) => self.queue_stall(id, "no reachable device has it".into()),
+            CoreEvent::DownloadWaiting(id) => match self.describe_unreadable_files(id) {
+                Some(why) => self.queue_download_update(id, DownloadUpdate::Waiting(why)),
+                None => self.queue_stall(id, "no reachable device has it".into()),
+            },
             CoreEvent::DownloadUnreachable { download, seeders } => {
                 let whom = match seeders {
                     1 => "the device that has it".to_owned(),
@@ -178,6 +185,14 @@ impl OpenPool {
             )
         });
         self.queue_download_update(download, DownloadUpdate::Waiting(why))
+    }
+
+    fn describe_unreadable_files(&self, download: DownloadId) -> Option<String> {
+        let files = self.machine.peer.unreadable_files(download);
+        let first =
+            self.machine.peer.download_manifest(download)?.items().get(*files.first()? as usize)?.display_path();
+        let more = if files.len() > 1 { format!(" and {} more", files.len() - 1) } else { String::new() };
+        Some(format!("no reachable device has it whole; missing or changed: {first}{more}"))
     }
 
     fn queue_download_update(&mut self, download: DownloadId, news: DownloadUpdate) -> Option<Event> {

@@ -1,6 +1,6 @@
 //! Which of this device's offers may get a new version without another `send`.
 //!
-//! Sending gives consent to the bytes that were sent. Only `send --follow` extends it to what those files hold later.
+//! Sending gives consent to the bytes that were sent. Only `send --follow` extends it to what those paths hold later.
 //! A path is followed for one offer at most, in whichever pool.
 
 use std::path::Path;
@@ -31,8 +31,13 @@ impl Followed {
 
     pub(super) fn hold_request(&mut self, offer: &CaptionedOffer, caller: &Caller) {
         self.requests.retain(|(request, _)| !request.is_finished());
-        let following =
-            Following { exclude: offer.exclude.clone(), gitignore: offer.gitignore, ..Following::default() };
+        let following = Following {
+            given_paths: offer.paths.clone(),
+            exclude: offer.exclude.clone(),
+            gitignore: offer.gitignore,
+            portable: offer.portable,
+            ..Following::default()
+        };
         self.requests.push((caller.request_handle(), following));
     }
 }

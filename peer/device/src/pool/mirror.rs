@@ -27,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
 pub(super) struct Mirror {
     folder: PathBuf,
     pub(super) limit: Option<NonZeroU64>,
-    retry_at: Time,
+    pub(super) retry_at: Time,
     /// The offers that have had to make room since the pool was opened.
     pub(super) evicted: BTreeSet<Root>,
     /// The offers that it may fetch once a download has ended or a seeder is there.

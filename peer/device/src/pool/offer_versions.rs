@@ -120,11 +120,9 @@ pub(super) fn earlier_downloads(
                 Replace::Versions => is_version(),
                 _ => old.is_unfinished() && is_version(),
             };
-        (is_replaced || index < EARLIER_DOWNLOADS_MAX).then(|| EarlierDownload {
-            root,
-            record: old.clone(),
-            is_replaced,
-        })
+        // What is not requested would show the pool's seeders what was whispered.
+        let may_copy = index < EARLIER_DOWNLOADS_MAX && (new.whispered || !old.whispered);
+        (is_replaced || may_copy).then(|| EarlierDownload { root, record: old.clone(), is_replaced })
     };
     related.into_iter().enumerate().filter_map(describe).collect()
 }

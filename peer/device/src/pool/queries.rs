@@ -6,7 +6,7 @@ use rockpool_proto::DeviceId;
 
 use super::naming::find_message;
 use super::open::OpenPool;
-use super::{offer_versions, view};
+use super::{offer_versions, transfers, view};
 use crate::api::queries::{Answer, Query, ReadPosition, TimelineItem, TimelineStart};
 use crate::api::{ApiError, ErrorCode, LINE_BYTES_MAX};
 
@@ -32,6 +32,11 @@ pub(super) fn answer(peer: &Peer, query: &Query, now_ms: u64) -> Result<Answer, 
                 id: view::message_id(place.id),
                 at_ms: peer.log().entry(place.id).map_or(place.time.ms.min(now_ms), |entry| entry.shown_ms(now_ms)),
             }))
+        }
+        Query::EndedOffers { offers } => {
+            let roots = offers.iter().map(|id| transfers::parse_root(id)).collect::<Result<Vec<_>, _>>()?;
+            let ended = roots.iter().filter(|root| peer.open_offers_of(**root).next().is_none());
+            Answer::EndedOffers(ended.map(ToString::to_string).collect())
         }
         Query::FormerDevices => {
             let members = peer.directory().members();

@@ -68,6 +68,11 @@ impl OpenPool {
                     max_bytes,
                     handled_counter: 0,
                     handled: Default::default(),
+                    known_devices: self
+                        .peer()
+                        .directory()
+                        .member_of(device)
+                        .map(|owner| owner.devices.iter().map(|it| it.key.device_id().to_string()).collect()),
                 },
             ),
         };

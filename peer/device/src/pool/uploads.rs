@@ -16,6 +16,12 @@ impl OpenPool {
         }
     }
 
+    /// Returns the content of this device's paused offers.
+    #[doc(hidden)]
+    pub fn paused_roots(&self) -> impl ExactSizeIterator<Item = Root> {
+        self.paused_offers.keys().copied()
+    }
+
     /// Returns this device's open offers, then the downloads that it has served to others.
     pub(super) fn upload_views(&self) -> Vec<UploadView> {
         let peer = self.peer();

@@ -1,11 +1,12 @@
-//! Reuses the data of earlier downloads.
+//! Reuses data that is on this device already.
 
 use std::io::{self, Read};
 use std::path::Path;
 
-use rockpool_peer_core::{Item, ItemKind};
+use rockpool_peer_core::transfer::{GroupHash, group_count};
+use rockpool_peer_core::{Item, Outboard, Root};
 
-use super::{Download, FREE_SPACE_RESERVE_BYTES, IfMissing, indexed_files};
+use super::{Download, FREE_SPACE_RESERVE_BYTES, IfMissing, indexed_files, preallocate};
 use crate::files::hash::hash_open_file;
 use crate::files::walk::open_regular;
 
@@ -25,29 +26,35 @@ impl Download {
                 if rockpool_os::retry_while_held(|| from.rename(&old_name, &to, &name)).is_ok())
     }
 
-    /// Fills an item's `.part` file from a local file. Returns whether that had the item's content. The caller syncs.
-    pub(crate) fn copy_local_file(&self, position: u32, path: &Path) -> bool {
+    /// Fills an item's `.part` file from a local file, if that has this size and root: the item's own, or those of an
+    /// earlier version. Returns its hash tree. The caller syncs.
+    pub(crate) fn copy_local_file(
+        &self,
+        position: u32,
+        path: &Path,
+        (size_bytes, root): (u64, Root),
+    ) -> Option<Outboard> {
         let item = &self.manifest.items()[position as usize];
-        let ItemKind::File { size_bytes, root, .. } = item.kind else { return false };
         // A copy would fill the holes of a sparse file.
-        let source = open_regular(path).ok().filter(|_| item.stored_bytes() > size_bytes / 2);
-        let Some(source) = source.filter(|file| file.metadata().is_ok_and(|it| it.len() == size_bytes)) else {
-            return false;
-        };
-        let free_bytes = rockpool_os::folder::free_bytes(&self.root).unwrap_or(0);
-        if free_bytes < size_bytes + FREE_SPACE_RESERVE_BYTES {
-            return false;
-        }
-        let Ok(part) = self.open_partial_file(position, item) else { return false };
+        let source = open_regular(path).ok().filter(|_| item.stored_bytes() > item.size_bytes() / 2);
+        let source = source.filter(|file| file.metadata().is_ok_and(|it| it.len() == size_bytes))?;
+        let needed_bytes = size_bytes.max(item.size_bytes()) + FREE_SPACE_RESERVE_BYTES;
+        rockpool_os::folder::free_bytes(&self.root).ok().filter(|free_bytes| *free_bytes >= needed_bytes)?;
+        let part = self.open_partial_file(position, item).ok()?;
         let copied = io::copy(&mut source.take(size_bytes), &mut &*part).and_then(|_| part.set_len(size_bytes));
-        let hashed = copied.and_then(|()| hash_open_file(&part, size_bytes, |_| true));
-        let is_identical = matches!(hashed, Ok(Some(outboard)) if outboard.root() == root);
-        if is_identical {
-            self.state.lock().unsynced.insert(position);
-        } else {
+        let hashed = copied.and_then(|()| hash_open_file(&part, size_bytes, |_| true)).ok().flatten();
+        let Some(outboard) = hashed.filter(|it| it.root() == root && preallocate(&part, item).is_ok()) else {
             self.remove_partial_file(position, item);
+            return None;
+        };
+        let (mut state, groups) = (self.state.lock(), group_count(item.size_bytes()) as usize);
+        state.unsynced.insert(position);
+        if groups > 1 {
+            let mut hashes = outboard.group_hashes().to_vec();
+            hashes.resize(groups * size_of::<GroupHash>(), 0);
+            state.hashes.insert(position, hashes);
         }
-        is_identical
+        Some(outboard)
     }
 
     /// Removes the `.part` files that items had before they were left out.

@@ -106,7 +106,8 @@ async fn deleting_a_download_leaves_the_files_that_another_shares() {
     let (ann, bob) = accepting_pair(&hub).await;
     let first = send_text_file(&ann, "d/a", "1").await;
     wait_for_finished(&bob, 1).await;
-    send_text_file(&ann, "d/b", "2").await;
+    write_files(ann.folder(), &[("other/d/a", "1"), ("other/d/b", "2")]);
+    ann.send_to(&bob, &["other/d"]).await;
     wait_for_finished(&bob, 2).await;
     bob.expect(&["downloads", "delete", &first, "--yes"], 0, &[]).await;
     assert_eq!(list_files(&bob.folder().join("in")), ["d/a=1", "d/b=2"]);
@@ -201,13 +202,30 @@ async fn new_version_replaces_an_accepted_file_that_was_also_fetched_elsewhere()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn file_in_the_way_of_an_accepted_folder_causes_a_warning() {
+async fn file_in_the_way_of_an_accepted_folder_causes_a_warning_and_a_later_retry() {
     let hub = Hub::start().await;
-    let (ann, bob) = accepting_pair(&hub).await;
+    let (ann, mut bob) = accepting_pair(&hub).await;
     send_text_file(&ann, "d/b", "1").await;
     wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
     write_files(bob.folder(), &[("in/d/b", "mine")]);
     fs::remove_file(ann.folder().join("d/b")).unwrap();
     send_text_file(&ann, "d/b/c", "2").await;
     wait_until(async || bob.run(&["status"]).await.1.contains("a folder is needed")).await;
+    bob.close().await;
+    fs::remove_file(bob.folder().join("in/d/b")).unwrap();
+    bob.reopen(&hub).await;
+    wait_for_file(&bob, "in/d/b/c", "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn running_mirror_fetches_a_file_that_its_disk_has_lost() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    let id = send_text_file(&ann, "photo", "sea").await;
+    wait_for_mirrored(&bob, 1).await;
+    let Ok(Reply::Mirror(mirror)) = bob.send_request(Request::Mirror { disk_bytes: None }).await else { panic!() };
+    let copy = mirror.folder.join(id).join("photo");
+    fs::remove_file(&copy).unwrap();
+    wait_until(async || fs::read(&copy).is_ok_and(|it| it == b"sea")).await;
 }

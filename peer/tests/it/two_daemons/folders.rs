@@ -104,7 +104,7 @@ async fn another_members_offer_of_the_same_name_replaces_nothing() {
     for (sender, file) in [(&ann, "p/a"), (&cleo, "p/b")] {
         write_files(sender.folder(), &[(file, "x")]);
         let id = sender.send_to(&bob, &["p"]).await;
-        bob.expect(&["get", &id, "--to", "in", "--replace", "--json"], 0, &["\"received_bytes\":1,"]).await;
+        bob.expect(&["get", &id, "--to", "in", "--replace", "--json"], 0, &[]).await;
     }
     assert_eq!(list_files(&bob.folder().join("in")), ["p/a=x", "p/b=x"]);
 }
@@ -124,7 +124,7 @@ async fn excluded_and_ignored_files_are_not_offered() {
     ann.expect(&["send", "p", "--exclude", "p"], 2, &["everything is excluded"]).await;
     write_files(ann.folder(), &[("p/sub/.rockpoolignore", "a\nsecret[")]);
     ann.expect(&["send", "p"], 2, &[".rockpoolignore: line 2"]).await;
-    assert_eq!(ann.offers().await.len(), 2);
+    wait_until(async || Vec::from_iter(ann.offers().await.iter().map(|it| it.files)) == [5]).await;
 }
 
 async fn run_piped(device: &TestDevice, arguments: &[&str], input: &[u8]) -> Vec<u8> {

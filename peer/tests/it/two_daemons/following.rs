@@ -54,18 +54,18 @@ async fn version_replaces_every_outdated_offer_and_no_copy_of_the_user() {
     let (ann, bob) = open_pair(&hub).await;
     let to = bob.folder().join("in");
     bob.expect(&["accept", "ann", "--to", "in"], 0, &[]).await;
-    let send = async |files: &[(&str, &str)]| {
+    let send = async |files: &[(&str, &str)], excluded: &str| {
         write_files(ann.folder(), files);
-        let id = ann.send_to(&bob, &["d"]).await;
+        let id = ann.send_to(&bob, &["d", "--exclude", excluded]).await;
         wait_until(async || {
             bob.run(&["downloads"]).await.1.lines().any(|it| it.contains(&id[..12]) && it.contains("finished"))
         })
         .await;
     };
-    send(&[("d/x", "1"), ("d/z", "3")]).await;
-    send(&[("d/y", "2")]).await;
+    send(&[("d/x", "1"), ("d/z", "3")], "y").await;
+    send(&[("d/y", "2")], "x").await;
     write_files(&to, &[("d/z", "edited"), ("d/z (1)", "3")]);
-    send(&[("d/x", "11"), ("d/y", "22"), ("d/z", "33")]).await;
+    send(&[("d/x", "11"), ("d/y", "22"), ("d/z", "33")], "none").await;
     assert_eq!(list_files(&to), ["d/x=11", "d/y=22", "d/z=edited", "d/z (1)=3", "d/z (2)=33"]);
     assert_eq!(ann.offers().await.len(), 1);
 }
@@ -93,4 +93,70 @@ async fn following_a_copy_leaves_the_offer_of_the_original() {
     wait_until(async || bob.offers().await.iter().any(|offer| offer.id != id)).await;
     bob.download(&id, &bob.folder().join("in")).await.unwrap();
     assert_eq!(list_files(&bob.folder().join("in")), ["form=blank"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn following_backs_up_new_files_until_the_ignore_rules_change() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    let to = bob.folder().join("in/camera");
+    bob.expect(&["accept", "ann", "--to", "in"], 0, &[]).await;
+    write_files(ann.folder(), &[("camera/.rockpoolignore", "*.key"), ("camera/1", "one")]);
+    ann.send_to(&bob, &["camera", "--follow"]).await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
+    fs::remove_file(ann.folder().join("camera/1")).unwrap();
+    change(&mut ann, &hub, &[("camera/may/2", "two"), ("camera/a.key", "secret")]).await;
+    wait_until(async || to.join("may/2").exists() && bob.offers().await.len() == 1).await;
+    assert!(to.join("1").exists());
+
+    fs::remove_file(ann.folder().join("camera/.rockpoolignore")).unwrap();
+    change(&mut ann, &hub, &[]).await;
+    wait_until(async || ann.uploads().await[0].paused.as_ref().is_some_and(|it| it.contains("ignore files"))).await;
+    assert!(!ann.expect(&["offers", "camera/", "--files"], 0, &["may/2"]).await.contains("a.key"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn following_does_not_move_with_an_offer() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("a/docs/x", "1")]);
+    ann.send_to(&bob, &["a/docs", "--follow"]).await;
+    fs::rename(ann.folder().join("a"), ann.folder().join("b")).unwrap();
+    ann.expect(&["send", "b/docs"], 0, &["no longer followed"]).await;
+    assert!(!ann.uploads().await[0].followed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn following_keeps_to_portable_names_and_to_exclusions_of_later_paths() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("docs/x", "1")]);
+    let later = ann.folder().join("docs/later");
+    let id = ann.send_to(&bob, &["docs", "--follow", "--portable", "--exclude", later.to_str().unwrap()]).await;
+    change(&mut ann, &hub, &[("docs/y", "2"), ("docs/later/key", "secret")]).await;
+    wait_until(async || ann.offers().await.iter().all(|it| it.id != id)).await;
+    assert_eq!(ann.offers().await[0].files, 2);
+    wait_until(async || ann.uploads().await[0].followed).await;
+    change(&mut ann, &hub, &[("docs/19:20", "3")]).await;
+    wait_until(async || ann.uploads().await[0].paused.as_ref().is_some_and(|it| it.contains("19:20"))).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_a_deleted_nor_a_busy_file_holds_up_a_followed_folder() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("docs/log", "1"), ("docs/brief", "2")]);
+    let (id, to) = (ann.send_to(&bob, &["docs", "--follow"]).await, bob.folder().join("in"));
+    fs::remove_file(ann.folder().join("docs/brief")).unwrap();
+    bob.download(&id, &to).await.unwrap();
+    assert_eq!(list_files(&to), ["docs/log=1"]);
+
+    write_files(ann.folder(), &[("docs/new", "3")]);
+    let mut log = String::new();
+    wait_until(async || {
+        log.push('.');
+        write_files(ann.folder(), &[("docs/log", &log)]);
+        bob.offers().await.iter().any(|it| it.files == 2)
+    })
+    .await;
 }

@@ -4,6 +4,7 @@ mod accepting;
 mod attachments;
 mod backup;
 mod chat;
+mod content;
 mod damaged_home;
 mod delivery;
 mod downloaded_files;

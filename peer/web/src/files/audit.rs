@@ -1,10 +1,10 @@
-//! Finds out what a download's pack holds, and copies into it what earlier downloads have of the missing files.
+//! Finds out what a download's pack holds, and copies into it what this tab has of the missing files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rockpool_peer_core::downloads::{DownloadRecord, FileState, Outcome, RecordState, Reused};
-use rockpool_peer_core::transfer::{GroupSet, ItemProgress};
+use rockpool_peer_core::transfer::{GroupSet, ItemProgress, useful_base};
 use rockpool_peer_core::{Manifest, Root};
 use rockpool_proto::PoolId;
 use wasm_bindgen::JsValue;
@@ -43,6 +43,7 @@ pub(super) async fn audit(
     pool: PoolId,
     download: StoredDownload,
     earlier: Vec<StoredDownload>,
+    copies: Vec<(u32, Blob)>,
 ) -> Result<(Outcome, PackContents), JsValue> {
     let found = download.read(browser, pool).await;
     let StoredDownload { manifest, record, contents } = download;
@@ -61,22 +62,31 @@ pub(super) async fn audit(
 
     let missing = (0..).zip(&states).filter(|(at, state)| **state == FileState::Missing && !skipped.contains(at));
     let missing = missing.map(|(at, _)| at).collect();
-    let reused = copy_from_earlier(browser, pool, PackLayout::new(manifest, &contents), missing, earlier).await?;
+    let reused = reuse(browser, pool, PackLayout::new(manifest, &contents), missing, earlier, copies).await?;
     reused.groups.keys().for_each(|at| states[*at as usize] = FileState::Partial);
     Ok((Outcome::AuditedWithReuse(states, reused), contents))
 }
 
-/// Fills `missing` files from earlier downloads that have the same content, under any name.
-async fn copy_from_earlier(
+/// Fills `missing` files from whole `copies`, then from what earlier downloads have of them, then from earlier versions.
+async fn reuse(
     browser: &Browser,
     pool: PoolId,
     layout: PackLayout,
-    missing: BTreeSet<u32>,
+    mut missing: BTreeSet<u32>,
     earlier: Vec<StoredDownload>,
+    copies: Vec<(u32, Blob)>,
 ) -> Result<Reused, JsValue> {
     let mut available: BTreeMap<(u64, Root), (Blob, GroupSet)> = BTreeMap::new();
+    let (manifest, mut bases) = (layout.manifest.clone(), BTreeMap::new());
     for old in earlier {
         let Some((pack, old_layout, progress)) = old.read(browser, pool).await else { continue };
+        for at in &missing {
+            let base = useful_base(&old.manifest, &manifest, *at)
+                .filter(|it| progress.get(it) == Some(&ItemProgress::Finished));
+            if let Some((data, _)) = base.and_then(|it| old_layout.data_and_hash_slices(&pack, it)) {
+                bases.entry(*at).or_insert(data);
+            }
+        }
         for (at, progress) in progress {
             let (Some(content), Some(slice)) = (old.manifest.file(at), old_layout.whole_slice(&pack, at)) else {
                 continue;
@@ -87,17 +97,30 @@ async fn copy_from_earlier(
             }
         }
     }
-    let content_of = |at: u32| layout.manifest.file(at).filter(|(size_bytes, _)| *size_bytes > 0);
-    let copies = Vec::from_iter(missing.into_iter().filter_map(|at| Some((at, available.get(&content_of(at)?)?))));
+    let content_of = |at: u32| manifest.file(at).filter(|(size_bytes, _)| *size_bytes > 0);
+    let slices = Vec::from_iter(missing.iter().filter_map(|at| Some((*at, available.get(&content_of(*at)?)?))));
     let mut reused = Reused::default();
-    if !copies.is_empty() {
-        let pack = Pack::open(browser, &pack_name(pool, layout.manifest.root()), layout).await?;
-        for (at, (slice, groups)) in copies {
-            if pack.copy_from(browser, at, slice).await? {
-                reused.groups.insert(at, groups.clone());
-            }
-        }
-        pack.sync()?;
+    if slices.is_empty() && bases.is_empty() && copies.iter().all(|(at, _)| !missing.contains(at)) {
+        return Ok(reused);
     }
+    let pack = Pack::open(browser, &pack_name(pool, manifest.root()), layout).await?;
+    for (at, copy) in copies {
+        if missing.contains(&at)
+            && let Some(tree) = pack.copy_and_hash(browser, at, &copy).await?
+            && content_of(at) == Some((tree.size_bytes(), tree.root()))
+        {
+            missing.remove(&at);
+            reused.groups.insert(at, GroupSet::whole(tree.size_bytes()));
+        }
+    }
+    for (at, (slice, groups)) in slices {
+        if missing.remove(&at) && pack.copy_from(browser, at, slice).await? {
+            reused.groups.insert(at, groups.clone());
+        }
+    }
+    for (at, base) in bases.into_iter().filter(|(at, _)| missing.contains(at)) {
+        reused.bases.extend(pack.copy_and_hash(browser, at, &base).await?.map(|tree| (at, tree)));
+    }
+    pack.sync()?;
     Ok(reused)
 }

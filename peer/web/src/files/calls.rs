@@ -6,7 +6,7 @@ use std::rc::Rc;
 use rockpool_device::api::{ApiError, ErrorCode, Reply};
 use rockpool_device::pool::{Caller, FileRequest, OpenPool, transfers};
 use rockpool_peer_core::downloads::{ManagerInput, Options, Outcome, Replace};
-use rockpool_peer_core::{CommandId, EntryId, Manifest, Recipient, Reply as CoreReply};
+use rockpool_peer_core::{Command, CommandId, EntryId, Manifest, Recipient, Reply as CoreReply, TransferCommand};
 
 use super::source::Source;
 use super::{Files, JobResult};
@@ -58,7 +58,7 @@ impl Files {
 
     pub(crate) fn on_job_done(&mut self, open: &mut OpenPool, done: JobResult) {
         let (caller, source, to) = match done {
-            JobResult::Read(input) => return open.input(*input),
+            JobResult::Read(root, ticket, result) => return self.on_range_read(open, root, ticket, result),
             JobResult::Audited(token, result) => return self.on_audited(open, token, result),
             JobResult::Stored(token, result) => {
                 self.is_automatic_due = true;
@@ -69,6 +69,11 @@ impl Files {
                 (self.hashing.remove(&number).expect("a job ends once"), source, to)
             }
         };
+        if let Ok(root) = source.as_ref().map(|it| it.manifest.root())
+            && open.set_offer_paused(root, None).is_some()
+        {
+            open.submit(Command::Transfer(TransferCommand::Announce(root)), Caller::nobody());
+        }
         match source.map(|source| (open.offered_already(&caller, source.manifest.root(), to), source)) {
             Err(error) => caller.answer(Err(error)),
             Ok((Some(id), source)) => self.on_offered(open, id, source, &caller),

@@ -1,11 +1,11 @@
-//! Copies of the small files that this tab offers. A browser forgets picked files at a reload, so an offer outlives one
-//! only with a copy.
+//! Copies of the files that this tab offers. A browser forgets picked files at a reload, so a tab serves them after one
+//! only from a copy.
 //!
 //! A copy is a pack file and a record. The record is written first and deleted last, so no crash leaves a pack file
 //! that nothing leads to.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ use crate::records::{Records, key};
 
 const TABLE: &str = "offer_copies";
 const FORMAT_VERSION: u32 = 1;
-const COPY_BYTES_MAX: u64 = 64 << 20;
-const POOL_BYTES_MAX: u64 = 512 << 20;
+/// A larger offer stays in place, since copying would double its space and its delay.
+const COPY_BYTES_MAX: u64 = 1 << 30;
 const COPIED_AT_ONCE_BYTES: usize = 2 << 20;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -40,19 +40,14 @@ struct StoredCopy {
     offers: Vec<String>,
 }
 
-struct OfferCopy {
-    size_bytes: u64,
-    /// `None` while the pack file is incomplete or missing.
-    source: Option<Rc<Source>>,
-}
-
 /// The copies of one pool.
 #[derive(Clone)]
 pub(super) struct Copies {
     browser: Browser,
     pool: PoolId,
     records: Records,
-    by_root: Rc<RefCell<BTreeMap<Root, OfferCopy>>>,
+    /// `None` while the pack file is incomplete or missing.
+    by_root: Rc<RefCell<BTreeMap<Root, Option<Rc<Source>>>>>,
 }
 
 impl Copies {
@@ -64,36 +59,34 @@ impl Copies {
             let (FORMAT_VERSION, Ok(manifest)) = (stored.version, Manifest::decode(root, stored.manifest)) else {
                 continue;
             };
-            let size_bytes = total_bytes(&manifest);
             let source = copies.find_pack(Arc::new(manifest)).await.filter(|_| !stored.offers.is_empty());
             if let Some(source) = &source {
                 let ids = stored.offers.iter().filter_map(|id| id.parse::<EntryId>().ok());
                 offers.0.borrow_mut().extend(ids.map(|id| (id, source.clone())));
             }
-            copies.by_root.borrow_mut().insert(root, OfferCopy { size_bytes, source });
+            copies.by_root.borrow_mut().insert(root, source);
         }
         copies
     }
 
     /// Returns a source that reads from a copy, or `dropped` itself if it is too large or the browser has no room.
     pub(super) async fn copy_if_small(&self, dropped: Source) -> Rc<Source> {
-        let (root, size_bytes) = (dropped.manifest.root(), total_bytes(&dropped.manifest));
+        let root = dropped.manifest.root();
         if let Some(copy) = self.by_root.borrow().get(&root) {
-            return copy.source.clone().unwrap_or_else(|| Rc::new(dropped));
+            return copy.clone().unwrap_or_else(|| Rc::new(dropped));
         }
-        let used_bytes: u64 = self.by_root.borrow().values().map(|copy| copy.size_bytes).sum();
-        if size_bytes > COPY_BYTES_MAX || used_bytes + size_bytes > POOL_BYTES_MAX {
+        if dropped.manifest.size_bytes() > COPY_BYTES_MAX {
             return Rc::new(dropped);
         }
-        self.by_root.borrow_mut().insert(root, OfferCopy { size_bytes, source: None });
+        self.by_root.borrow_mut().insert(root, None);
         let source = self.write_pack(&dropped).await;
-        self.by_root.borrow_mut().insert(root, OfferCopy { size_bytes, source: source.clone() });
+        self.by_root.borrow_mut().insert(root, source.clone());
         source.unwrap_or_else(|| Rc::new(dropped))
     }
 
     /// Records which of `offers` the copy of `root` serves, if there is one.
     pub(super) fn record_offers(&self, root: Root, offers: &Offers) {
-        if let Some(source) = self.by_root.borrow().get(&root).and_then(|copy| copy.source.as_ref()) {
+        if let Some(source) = self.by_root.borrow().get(&root).and_then(Option::as_ref) {
             self.store_record(&source.manifest, offer_ids(offers, root).iter().map(EntryId::to_string).collect());
         }
     }
@@ -149,8 +142,8 @@ impl Files {
         if !self.hashing.is_empty() || !self.pending_offers.is_empty() || !std::mem::take(&mut self.has_unused_copies) {
             return;
         }
-        let is_unused =
-            |root: Root, copy: &OfferCopy| copy.source.is_none() || offer_ids(&self.offers, root).is_empty();
+        let offered = BTreeSet::from_iter(self.offers.0.borrow().values().map(|source| source.manifest.root()));
+        let is_unused = |root: Root, copy: &Option<Rc<Source>>| copy.is_none() || !offered.contains(&root);
         let unused = Vec::from_iter(
             self.copies.by_root.borrow().iter().filter(|(root, copy)| is_unused(**root, copy)).map(|(root, _)| *root),
         );
@@ -165,8 +158,4 @@ impl Files {
 
 fn offer_ids(offers: &Offers, root: Root) -> Vec<EntryId> {
     offers.0.borrow().iter().filter(|(_, source)| source.manifest.root() == root).map(|(id, _)| *id).collect()
-}
-
-fn total_bytes(manifest: &Manifest) -> u64 {
-    manifest.items().iter().fold(0, |sum, item| sum.saturating_add(item.size_bytes()))
 }

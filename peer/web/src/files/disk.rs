@@ -4,10 +4,11 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use rockpool_device::api::{ApiError, ErrorCode};
-use rockpool_device::pool::OpenPool;
+use rockpool_device::pool::{Caller, OpenPool};
 use rockpool_peer_core::downloads::{DiskAction, DownloadRecord, FileJob, ManagerInput, Outcome, Token};
-use rockpool_peer_core::{Input, Manifest, ReadFailure, ReadRange, Root, Ticket};
+use rockpool_peer_core::{Command, Input, Manifest, ReadFailure, ReadRange, Root, Ticket, TransferCommand};
 use tokio::sync::oneshot;
 use wasm_bindgen::JsValue;
 
@@ -21,9 +22,27 @@ use crate::browser::storage_error;
 impl Files {
     pub(crate) fn read_range(&mut self, ticket: Ticket, range: ReadRange) {
         let (browser, source) = (self.browser.clone(), self.find_source(range.manifest_root));
+        let root = range.manifest_root;
         let read =
             async move { source.ok_or(ReadFailure::SourceChanged)?.read_range_as_frames(&browser, &range).await };
-        self.jobs.push(Box::pin(async move { JobResult::Read(Box::new(Input::RangeRead(ticket, read.await))) }));
+        self.jobs.push(Box::pin(async move { JobResult::Read(root, ticket, read.await) }));
+    }
+
+    /// A failed read pauses an own offer. It does not end it, since other devices may have the files.
+    pub(super) fn on_range_read(
+        &self,
+        open: &mut OpenPool,
+        root: Root,
+        ticket: Ticket,
+        mut result: Result<Vec<Bytes>, ReadFailure>,
+    ) {
+        if result.is_err() && self.offers.source_of(root).is_some() {
+            let why = "its files changed or are gone";
+            open.set_offer_paused(root, Some(why.into()));
+            open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
+            result = Err(ReadFailure::Failed(why.into()));
+        }
+        open.input(Input::RangeRead(ticket, result));
     }
 
     pub(crate) async fn disk_action(&mut self, open: &mut OpenPool, action: DiskAction) {
@@ -121,9 +140,14 @@ impl Files {
         };
         let earlier = self.downloads.earlier_downloads(open, &manifest, &record).into_iter();
         let earlier = earlier.filter_map(|old| Some(stored(old.record.manifest.clone()?, old.record))).collect();
+        let copies = record.offer.into_iter().flat_map(|id| open.peer().local_copies(id, &manifest));
+        // A pack cannot be read while it is written.
+        let copies = copies.filter(|it| it.holder != token.root);
+        let copies =
+            copies.filter_map(|it| Some((it.item, self.find_source(it.holder)?.file(it.held_item)?))).collect();
         let (download, browser, pool) = (stored(manifest, record), self.browser.clone(), self.pool);
         self.jobs.push(Box::pin(async move {
-            JobResult::Audited(token, audit(&browser, pool, download, earlier).await.map_err(storage_error))
+            JobResult::Audited(token, audit(&browser, pool, download, earlier, copies).await.map_err(storage_error))
         }));
     }
 

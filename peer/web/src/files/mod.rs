@@ -5,7 +5,7 @@
 //!   times    modification times of offered files
 //!   calls    the page's requests                     source   servable files: dropped or downloaded
 //!   disk     the download manager's disk actions     pack     a download's single file on disk
-//!   record   the stored form of a download           copies   stored copies of small offers
+//!   record   the stored form of a download           copies   stored copies of offers
 //! ```
 //!
 //! Hashing, reading and database commits run as jobs alongside the pool's event loop. Opening and removing a pack are
@@ -26,13 +26,14 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use rockpool_device::api::ApiError;
 use rockpool_device::pool::{Caller, Downloads, OpenPool, transfers};
 use rockpool_peer_core::downloads::{Outcome, RecordState, Token};
-use rockpool_peer_core::{CommandId, EntryId, Input, Manifest, Recipient, Root};
+use rockpool_peer_core::{CommandId, EntryId, Manifest, ReadFailure, Recipient, Root, Ticket};
 use rockpool_proto::PoolId;
 
 use crate::browser::{Blob, Browser};
@@ -78,6 +79,10 @@ impl Offers {
         self.0.borrow().iter().map(|(id, source)| (*id, source.manifest.clone())).collect()
     }
 
+    fn source_of(&self, root: Root) -> Option<Rc<Source>> {
+        self.0.borrow().values().rfind(|source| source.manifest.root() == root).cloned()
+    }
+
     fn manifest(&self, id: EntryId) -> Option<Arc<Manifest>> {
         self.0.borrow().get(&id).map(|source| source.manifest.clone())
     }
@@ -85,7 +90,7 @@ impl Offers {
 
 /// The result of a background job.
 pub(crate) enum JobResult {
-    Read(Box<Input>),
+    Read(Root, Ticket, Result<Vec<Bytes>, ReadFailure>),
     /// A download's record was stored or deleted.
     Stored(Token, Result<(), ApiError>),
     Audited(Token, Result<(Outcome, PackContents), ApiError>),
@@ -202,7 +207,9 @@ impl Files {
     }
 
     fn find_source(&self, root: Root) -> Option<Rc<Source>> {
-        let offered = self.offers.0.borrow().values().rfind(|source| source.manifest.root() == root).cloned();
-        offered.or_else(|| self.finished.get(&root).cloned())
+        // A download goes first, because the user may have changed a dropped file.
+        let is_whole = self.downloads.manager().record(root).is_some_and(|it| it.options.only.is_empty());
+        let downloaded = self.finished.get(&root).cloned();
+        downloaded.clone().filter(|_| is_whole).or_else(|| self.offers.source_of(root)).or(downloaded)
     }
 }

@@ -11,7 +11,7 @@ use std::cell::OnceCell;
 use std::sync::Arc;
 
 use rockpool_peer_core::transfer::{GROUP_BYTES, GroupHash, group_count};
-use rockpool_peer_core::{Manifest, Root, StoreFailure, StoreRange, verify_piece};
+use rockpool_peer_core::{Manifest, Outboard, OutboardBuilder, Root, StoreFailure, StoreRange, verify_piece};
 use rockpool_proto::PoolId;
 use wasm_bindgen::JsValue;
 
@@ -147,6 +147,28 @@ impl Pack {
             }
         }
         Ok(true)
+    }
+
+    /// Fills a file with as much of `source` as fits. Returns the source's hash tree, or `None` if it cannot be read.
+    pub(super) async fn copy_and_hash(
+        &self,
+        browser: &Browser,
+        file: u32,
+        source: &Blob,
+    ) -> Result<Option<Outboard>, JsValue> {
+        let (start, size) = self.layout.start_and_size(file).expect("wanted files are in the pack");
+        let mut builder = OutboardBuilder::new();
+        for at in (0..source.size() as u64).step_by(COPY_BYTES as usize) {
+            let Ok(bytes) = browser.read_blob(source.byte_range(at, COPY_BYTES)).await else { return Ok(None) };
+            builder.update(&bytes);
+            if at < size {
+                self.handle.write((start + at) as f64, &bytes[..(size - at).min(bytes.len() as u64) as usize])?;
+            }
+        }
+        let outboard = builder.finish();
+        let hash_bytes = group_count(size.min(outboard.size_bytes())) * HASH_BYTES;
+        self.handle.write((start + size) as f64, &outboard.group_hashes()[..hash_bytes as usize])?;
+        Ok(Some(outboard))
     }
 
     /// Verifies chunk groups and writes them to the pack.

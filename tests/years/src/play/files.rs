@@ -1,10 +1,11 @@
 //! The acts on files. Each device sends a file `scan` and a folder `camera`, so that paths and names meet often.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use rockpool_device::api::{ListedDownload, OfferView, Reply};
+use rockpool_device::api::{DownloadState, ListedDownload, OfferView, Reply};
 use serde_json::json;
 
 use super::{MOMENT, Play, WHILE, pick};
@@ -88,14 +89,15 @@ impl Play<'_> {
         let path: PathBuf = if name == "scan" { top } else { top.join(["a", "b", "A", "sub/c", "d"][choice % 5]) };
         self.write(device, &path)?;
 
-        // Whoever follows files has agreed to whatever they will hold, until the next `send`.
+        // Whoever follows a path has agreed to whatever it will hold, until the next `send`.
         let now = disk::read(&folder.join("out"), name);
         let followed = self
             .model
             .offers()
             .filter(|(_, post, files)| post.device == device && files.name == name && files.is_followed);
         for mut files in Vec::from_iter(followed.map(|(.., files)| files.clone())) {
-            files.tree = files.tree.into_keys().filter_map(|path| now.get(&path).map(|it| (path, *it))).collect();
+            files.tree.clone_from(&now);
+            files.tree.retain(|path, _| files.excluded.is_none_or(|it| !path.ends_with(it)));
             let number = self.add_post(device, None)?;
             // The version may be written much later.
             self.model.posts[number].hidden_from.clear();
@@ -120,23 +122,23 @@ impl Play<'_> {
         let request = match (to, choice) {
             (Some(to), _) => json!({ "kind": "whisper_files", "to": NAMES[to], "paths": paths }),
             (_, 80..) if is_followed && tree.len() > 1 => {
-                tree.retain(|path, _| !path.ends_with("b"));
                 json!({ "kind": "send_captioned", "paths": paths, "follow": true, "exclude": ["b"] })
             }
             _ if is_followed => json!({ "kind": "send_captioned", "paths": paths, "follow": true }),
             (_, 100..) => json!({ "kind": "send_captioned", "paths": paths, "preview": { "caption": "look" } }),
             (_, 80..) if tree.len() > 1 => {
-                tree.retain(|path, _| !path.ends_with("b"));
                 json!({ "kind": "send_filtered", "paths": paths, "exclude": ["b"] })
             }
             _ => json!({ "kind": "send", "paths": paths }),
         };
+        let excluded = request.get("exclude").map(|_| "b");
+        tree.retain(|path, _| excluded.is_none_or(|it| !path.ends_with(it)));
         let number = self.add_post(device, to)?;
         let id = if let Some(Reply::Offered(offer)) = self.ask(device, request)? { Some(offer.id) } else { None };
         let earlier =
             self.model.posts.iter_mut().filter(|post| post.device == device).filter_map(|post| post.files.as_mut());
         earlier.filter(|files| files.name == name && id.is_some()).for_each(|files| files.is_followed = false);
-        self.model.posts[number].files = Some(model::Files { name, tree, id, is_followed });
+        self.model.posts[number].files = Some(model::Files { name, tree, id, is_followed, excluded });
         Ok(())
     }
 
@@ -204,6 +206,58 @@ impl Play<'_> {
             .files
             .retain(|path, held| !deleted.contains_key(path) && deleted.values().all(|it| it != held));
         Ok(())
+    }
+
+    /// Checks rule 7 for each offer that a device lacks, once all have met and the downloads rest.
+    pub(super) fn check_attachments(&mut self, device: Device) -> Result<()> {
+        let downloads = self.downloads(device)?;
+        for offer in self.sights[&device].offers.clone() {
+            let Some((.., files)) = self.model.offers().find(|(.., it)| it.id.as_ref() == Some(&offer.id)) else {
+                continue;
+            };
+            let (tree, to) = (files.tree.clone(), self.folder(device).join("last").join(&offer.id));
+            if offer.from.this_device || downloads.iter().any(|it| it.offer == offer.id) {
+                continue;
+            }
+            let wanted = self.reachable_contents(&offer, &tree)?;
+            if wanted.is_empty() {
+                continue;
+            }
+            self.ask(device, json!({ "kind": "get", "offer": offer.id, "to": to }))?;
+            self.eventually(10, |play| {
+                play.look(device)?;
+                let is_open = play.sights[&device].offers.iter().any(|it| it.id == offer.id);
+                let here = BTreeSet::from_iter(disk::read(&to, "").into_values());
+                ensure!(
+                    !is_open || wanted.is_subset(&here),
+                    "rule 7: d{device} has {here:?} of {wanted:?} in {:.4}",
+                    offer.id
+                );
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Returns the files of an offer that its sender still has, or all if a mirror or an earlier check has fetched them.
+    fn reachable_contents(&mut self, offer: &OfferView, tree: &disk::Tree) -> Result<BTreeSet<disk::Content>> {
+        let mut contents = BTreeSet::new();
+        for device in Vec::from_iter(self.sights.keys().copied()) {
+            let (holder, out) = (&self.model.devices[device], disk::read(&self.folder(device).join("out"), ""));
+            if holder.id == offer.from.device_id && !holder.was_rolled_back {
+                contents.extend(tree.iter().filter(|(path, it)| out.get(*path) == Some(it)).map(|(_, it)| *it));
+            }
+            let has_all = |it: &ListedDownload| {
+                (it.offer == offer.id && it.state == DownloadState::Finished && offer.whispered_to.is_none())
+                    && disk::read(&it.to, "") == *tree
+            };
+            // Equal files that were whispered are served only to their readers.
+            let is_public = self.model.offers().all(|(_, post, it)| it.tree != *tree || post.to.is_none());
+            if is_public && self.downloads(device)?.iter().any(|it| has_all(it) && it.to.ends_with(&offer.id)) {
+                contents.extend(tree.values());
+            }
+        }
+        Ok(contents)
     }
 
     pub(super) fn downloads(&mut self, device: Device) -> Result<Vec<ListedDownload>> {

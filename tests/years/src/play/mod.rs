@@ -274,7 +274,12 @@ impl Play<'_> {
             Vec::from_iter(play.sights.keys().copied())
                 .into_iter()
                 .try_for_each(|device| play.check_downloads_rest(device).and_then(|()| play.check_timeline(device)))
-        })
+        })?;
+        Vec::from_iter(self.sights.keys().copied())
+            .into_iter()
+            .rev()
+            .take(2)
+            .try_for_each(|it| self.check_attachments(it))
     }
 
     /// Checks that each person's devices have the same settings and read positions.

@@ -59,15 +59,8 @@ impl<'a> TransferContext<'a> {
         self.log.kind(offer) == Some(Kind::FileOffer)
     }
 
-    /// Filters `roots` to those that `device` may learn of. This excludes offers older than the history that it may
-    /// read. A device cannot request content whose root it does not know.
     pub(super) fn roots_readable_by(&self, device: DeviceId, mut roots: Vec<Root>) -> Vec<Root> {
-        if self.directory.reads_from_ms(device) > 0 {
-            let may_read = |id: EntryId| {
-                self.log.place(id).is_some_and(|place| self.directory.may_read(device, id.device, place.time.ms))
-            };
-            roots.retain(|root| self.open_offers_of(*root).any(may_read));
-        }
+        roots.retain(|root| may_learn_of(self.log, self.directory, device, *root));
         roots
     }
 
@@ -79,4 +72,13 @@ impl<'a> TransferContext<'a> {
     pub(super) fn sharing_devices(&self) -> Vec<DeviceId> {
         self.sender.links.linked().filter(|device| self.shares_ranges(*device)).collect()
     }
+}
+
+/// Returns whether public content is offered in the history that a device may read. A device cannot request content
+/// whose root it does not know.
+pub(super) fn may_learn_of(log: &MessageLog, directory: &Directory, device: DeviceId, root: Root) -> bool {
+    let may_read =
+        |id: EntryId| log.place(id).is_some_and(|place| directory.may_read(device, id.device, place.time.ms));
+    directory.reads_from_ms(device) == 0
+        || log.offers_of(root).any(|id| !log.is_withdrawn(directory, id) && may_read(id))
 }

@@ -20,7 +20,7 @@ use crate::transfer::bulk::BulkFrame;
 use crate::transfer::download::request::Holding;
 use crate::transfer::download::{Download, DownloadAction, TransferCounters};
 use crate::transfer::manifest::Manifest;
-use crate::transfer::{DownloadEvent, DownloadId, DownloadJournal, Root, StoreFailure, Ticket};
+use crate::transfer::{DownloadEvent, DownloadId, DownloadJournal, Outboard, Root, StoreFailure, Ticket};
 
 /// The most concurrent downloads.
 const DOWNLOADS_MAX: usize = 64;
@@ -38,6 +38,8 @@ pub(crate) struct Downloads {
     counters: TransferCounters,
     /// The roots that each device says it seeds, over a link or in reply to a search.
     announced: BTreeMap<DeviceId, BTreeSet<Root>>,
+    /// The roots that each device has said it cannot serve whole. Otherwise an author is taken to have its files.
+    disclaimed: BTreeMap<DeviceId, BTreeSet<Root>>,
     /// The readers who have said that they hold the files of a running download of a whisper.
     whisper_holders: BTreeSet<(EntryId, DeviceId)>,
     /// Devices whose announced roots date from an earlier link, and will be replaced.
@@ -111,6 +113,14 @@ impl Downloads {
         self.announced.get(&device).is_some_and(|roots| roots.contains(&root))
     }
 
+    pub(super) fn has_disclaimed(&self, device: DeviceId, root: Root) -> bool {
+        self.disclaimed.get(&device).is_some_and(|roots| roots.contains(&root))
+    }
+
+    pub(crate) fn unreadable_files(&self, id: DownloadId) -> BTreeSet<u32> {
+        self.running.get(&id).map(|(_, download)| download.unreadable_files()).unwrap_or_default()
+    }
+
     /// Returns the download that serves parts of `root` to other devices.
     pub(super) fn serving(&self, root: Root) -> Option<&Download> {
         let downloads = self.needing_seeders().map(|(.., download)| download);
@@ -165,6 +175,10 @@ impl Downloads {
         }
     }
 
+    pub(super) fn set_bases(&mut self, id: DownloadId, bases: BTreeMap<u32, Outboard>) {
+        self.running.entry(id).and_modify(|(_, download)| download.set_bases(bases));
+    }
+
     pub(super) fn mark_partial(&mut self, id: DownloadId) {
         self.partial.extend(self.running.contains_key(&id).then_some(id));
     }
@@ -191,7 +205,11 @@ impl Downloads {
     ) {
         if self.stale_announcers.remove(&device) {
             self.announced.remove(&device);
+            self.disclaimed.remove(&device);
         }
+        let disclaimed = self.disclaimed.entry(device).or_default();
+        disclaimed.extend(stopped.iter().take(SEEDS_PER_DEVICE_MAX.saturating_sub(disclaimed.len())));
+        started.iter().for_each(|root| _ = disclaimed.remove(root));
         let announced = self.announced.entry(device).or_default();
         for root in stopped {
             announced.remove(root);
@@ -235,6 +253,7 @@ impl Downloads {
     pub(crate) fn forget_absent_seeders(&mut self, ctx: &TransferContext<'_>) {
         let sender = &ctx.sender;
         self.announced.retain(|device, _| sender.membership.is_in_roster(*device) || sender.links.is_linked(*device));
+        self.disclaimed.retain(|device, _| self.announced.contains_key(device));
         self.stale_announcers.retain(|device| self.announced.contains_key(device));
         self.refresh_seeders(ctx);
     }
@@ -248,8 +267,11 @@ impl Downloads {
             // Ask only their readers for whispered files, since a request would reveal them to other devices.
             let is_whispered = ctx.log.kind(*offer) == Some(Kind::Whisper);
             let seeds_it = |roots: &BTreeSet<Root>| !is_whispered && roots.contains(&root);
+            // A device that has lost one of several files may have the others.
+            let may_have_some = is_open && ctx.log.offer(*offer).is_some_and(|it| it.file_count > 1);
             let can_serve = |device: &DeviceId| {
-                self.announced.get(device).is_some_and(seeds_it)
+                (may_have_some && self.disclaimed.get(device).is_some_and(seeds_it))
+                    || self.announced.get(device).is_some_and(seeds_it)
                     || (is_open && (*device == offer.device || self.whisper_holders.contains(&(*offer, *device))))
             };
             let mut seeders = BTreeMap::new();

@@ -46,6 +46,7 @@ use crate::api::output::Refusal;
 use crate::api::range_job::RangeJob;
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient, StoredEntry};
+use crate::log::MessageLog;
 use crate::transfer::manifest::Manifest;
 use crate::transfer::{DownloadId, DownloadJournal, ReadFailure, Root, Ticket};
 
@@ -107,10 +108,9 @@ impl Transfers {
         match self.unclaimed.get(&root) {
             _ if self.seeding.has_offer(id) => {}
             Some(manifest) => self.seeding.seed_offer(ctx, id, manifest.clone()),
-            // A tab's files last only as long as its offers are meant to.
-            None if ctx.sender.membership.is_tab(id.device) => self.withdraw_changed_offer(ctx, id),
+            None if self.seeding.serves(root) => {}
             // Other devices may hold the last copy, so only the user ends the offer.
-            None => {}
+            None => self.seeding.mark_incomplete(ctx, root),
         }
     }
 
@@ -206,12 +206,9 @@ impl Transfers {
 
     /// Withdraws one of our offers whose source files are missing or changed.
     fn withdraw_changed_offer(&mut self, ctx: &mut TransferContext<'_>, offer: EntryId) {
-        // A browser tab always loses its earlier offers on restart, so that needs no warning.
-        if self.seeding.has_offer(offer) || !ctx.sender.membership.is_tab(offer.device) {
-            ctx.sender.outbox.warn(Warning::OwnSourceChanged { offer });
-        }
+        ctx.sender.outbox.warn(Warning::OwnSourceChanged { offer });
         let body = withdrawal_body(ctx, offer);
-        // If the write queue is full, the offer is withdrawn on the next start.
+        // If the write queue is full, the offer stays open without a source.
         let _ = ctx.write_queue.push(None, body);
         self.end_offer(ctx, offer);
     }
@@ -242,6 +239,8 @@ impl Transfers {
             }
             TransferCommand::ServeWhispered(offer, manifest) => self.seeding.seed_whispered_download(offer, manifest),
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
+            TransferCommand::MarkIncomplete(root) => self.seeding.mark_incomplete(ctx, root),
+            TransferCommand::ProvideBases(download, bases) => self.downloads.set_bases(download, bases),
             TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
             TransferCommand::EndVersions(offer) => {
                 let would_link = ctx.log.version_before(offer, ctx.log.chain_length(ctx.me()) + 1).is_some();
@@ -357,10 +356,12 @@ impl Transfers {
     }
 
     /// Counts the linked devices that offer or announce `root`, and this device if it serves it.
-    pub(super) fn reachable_seeders(&self, links: &Links, offers: &[EntryId], root: Root) -> usize {
-        let offers_it = |device| offers.iter().any(|id| id.device == device);
+    pub(super) fn reachable_seeders(&self, links: &Links, log: &MessageLog, offers: &[EntryId], root: Root) -> usize {
+        let is_disclaimed =
+            |id: EntryId| log.kind(id) == Some(Kind::FileOffer) && self.downloads.has_disclaimed(id.device, root);
+        let offers_it = |device| offers.iter().any(|id| id.device == device && !is_disclaimed(*id));
         let others = links.linked().filter(|device| self.downloads.has_announced(*device, root) || offers_it(*device));
-        usize::from(self.seeding.serves(root)) + others.count()
+        usize::from(self.seeding.serves_whole(root)) + others.count()
     }
 
     /// Turns the pending work of the seeder and the downloads into outputs, and starts to seed completed downloads.

@@ -11,14 +11,16 @@ use bytes::Bytes;
 use rockpool_proto::DeviceId;
 
 use super::assignments::Assignments;
-use super::context::TransferContext;
+use super::context::{TransferContext, may_learn_of};
 use super::file_times::FileTimes;
 use super::uploads::Uploads;
-use crate::entry::EntryId;
+use crate::entry::{EntryId, Kind};
+use crate::log::MessageLog;
 use crate::network::frame::{Frame, MANIFEST_PAGE_BYTES_MAX, ROOTS_PER_FRAME_MAX, RefusedReason};
+use crate::roster::Directory;
 use crate::transfer::manifest::Manifest;
 use crate::transfer::seeder::{ReadOutcome, Seeder};
-use crate::transfer::{GroupRange, ReadFailure, Root, Ticket};
+use crate::transfer::{GroupRange, LocalCopy, ReadFailure, Root, Ticket};
 
 /// The content that this device serves, and for each manifest root the offers or download that it is served for.
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ pub(crate) struct Seeding {
     whispered: BTreeMap<Root, EntryId>,
     /// The served roots that the whole pool may download.
     public: BTreeSet<Root>,
+    /// The content whose files are not all readable. The others are served, but nothing is announced.
+    incomplete: BTreeSet<Root>,
     pub(super) uploads: Uploads,
     pub(super) times: FileTimes,
 }
@@ -66,6 +70,31 @@ impl Seeding {
         self.public.contains(&root)
     }
 
+    pub(super) fn serves_whole(&self, root: Root) -> bool {
+        self.serves(root) && !self.incomplete.contains(&root)
+    }
+
+    /// Returns the held files that the download of an offer may copy.
+    ///
+    /// Its author must be allowed to fetch them anyway, or a member who knows a file's hash could offer that and fetch
+    /// the copy. Whispered files never go into an offer to the pool, whose members could notice that.
+    pub(crate) fn local_copies(
+        &self,
+        log: &MessageLog,
+        directory: &Directory,
+        offer: EntryId,
+        manifest: &Manifest,
+    ) -> Vec<LocalCopy> {
+        let is_whisper = log.kind(offer) == Some(Kind::Whisper);
+        self.seeder.content.copies(manifest, |root| match self.public.contains(&root) {
+            true => root == manifest.root() || may_learn_of(log, directory, offer.device, root),
+            false => {
+                let mut held = log.offers_of(root).filter(|id| self.holds_files_of(log, *id));
+                is_whisper && held.any(|id| log.is_whispered_to(directory, id, offer.device))
+            }
+        })
+    }
+
     // ---- Starting and stopping ---------------------------------------------------------------------------------------
 
     pub(crate) fn seed_offer(&mut self, ctx: &mut TransferContext<'_>, id: EntryId, manifest: Arc<Manifest>) {
@@ -73,16 +102,19 @@ impl Seeding {
             self.own_offers_by_root.remove(&(before, Some(id)));
         }
         self.own_offers_by_root.insert((manifest.root(), Some(id)));
+        self.incomplete.remove(&manifest.root());
         if ctx.is_public(id) { self.seed_publicly(ctx, manifest) } else { self.seeder.add_manifest(manifest) }
     }
 
     pub(super) fn seed_download(&mut self, ctx: &mut TransferContext<'_>, manifest: Arc<Manifest>) {
         self.downloaded.insert(manifest.root());
+        self.incomplete.remove(&manifest.root());
         self.seed_publicly(ctx, manifest);
     }
 
     pub(super) fn seed_whispered_download(&mut self, offer: EntryId, manifest: Arc<Manifest>) {
         self.whispered.insert(manifest.root(), offer);
+        self.incomplete.remove(&manifest.root());
         self.seeder.add_manifest(manifest);
     }
 
@@ -125,6 +157,7 @@ impl Seeding {
             ctx.sender.send(device, Frame::RangesRefused { request, reason });
         }
         self.uploads.forget(root);
+        self.incomplete.remove(&root);
         self.stop_announcing(ctx, root);
     }
 
@@ -146,6 +179,23 @@ impl Seeding {
         for roots in roots.chunks(ROOTS_PER_FRAME_MAX) {
             ctx.sender.send(device, Frame::Seeding { roots: roots.to_vec(), stopped: Vec::new() });
         }
+        self.disclaim(ctx, device, self.incomplete.iter().copied().collect());
+    }
+
+    pub(super) fn mark_incomplete(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
+        if self.incomplete.insert(root) {
+            Vec::from_iter(ctx.sender.links.linked()).into_iter().for_each(|it| self.disclaim(ctx, it, vec![root]));
+        }
+    }
+
+    /// Tells a device which public content we cannot serve whole.
+    fn disclaim(&self, ctx: &mut TransferContext<'_>, device: DeviceId, mut roots: Vec<Root>) {
+        roots.retain(|root| {
+            self.public.contains(root) || ctx.open_offers_of(*root).any(|id| id.device == ctx.me() && ctx.is_public(id))
+        });
+        for stopped in ctx.roots_readable_by(device, roots).chunks(ROOTS_PER_FRAME_MAX) {
+            ctx.sender.send(device, Frame::Seeding { roots: Vec::new(), stopped: stopped.to_vec() });
+        }
     }
 
     /// Returns whether a device that searches for an offer's seeders may learn that this device is one.
@@ -154,7 +204,8 @@ impl Seeding {
         root.is_some_and(|root| self.serves(root) && !self.roots_visible_to(ctx, asker, vec![root]).is_empty())
     }
 
-    pub(super) fn announce_again(&self, ctx: &mut TransferContext<'_>, root: Root) {
+    pub(super) fn announce_again(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
+        self.incomplete.remove(&root);
         if self.public.contains(&root) {
             self.announce_change(ctx, &[root], &[]);
         }
@@ -173,9 +224,9 @@ impl Seeding {
         }
     }
 
-    /// Filters `roots` to those that are public, and that `device` may learn of.
+    /// Filters `roots` to those that are public and whole, and that `device` may learn of.
     fn roots_visible_to(&self, ctx: &TransferContext<'_>, device: DeviceId, mut roots: Vec<Root>) -> Vec<Root> {
-        roots.retain(|root| self.public.contains(root));
+        roots.retain(|root| self.public.contains(root) && !self.incomplete.contains(root));
         ctx.roots_readable_by(device, roots)
     }
 
@@ -306,9 +357,13 @@ impl Seeding {
 
     /// Returns whether this device has the files of a whisper that `reader` may read.
     pub(crate) fn holds_whisper_for(&self, ctx: &TransferContext<'_>, reader: DeviceId, id: EntryId) -> bool {
-        let Some(root) = ctx.log.offer(id).map(|offer| offer.manifest_root) else { return false };
-        let downloaded = self.whispered.get(&root).and_then(|it| ctx.log.current_offer_id(*it, root));
-        (self.has_offer(id) || downloaded == Some(id)) && ctx.log.is_whispered_to(ctx.directory, id, reader)
+        self.holds_files_of(ctx.log, id) && ctx.log.is_whispered_to(ctx.directory, id, reader)
+    }
+
+    fn holds_files_of(&self, log: &MessageLog, whisper: EntryId) -> bool {
+        let Some(root) = log.offer(whisper).map(|offer| offer.manifest_root) else { return false };
+        let downloaded = self.whispered.get(&root).and_then(|it| log.current_offer_id(*it, root));
+        self.has_offer(whisper) || downloaded == Some(whisper)
     }
 
     /// Sends a page of a manifest with its files' times. The page is empty if there is no manifest.

@@ -15,6 +15,7 @@
 //! * When no work is left, an idle seeder duplicates a slow seeder's request (the endgame).
 //! * Losing all seeders loses no progress: the download waits for one.
 
+pub(super) mod delta;
 mod endgame;
 mod manifest_fetch;
 mod picker;
@@ -23,6 +24,7 @@ mod scheduling;
 mod served;
 mod swarm;
 mod throttle;
+mod unreadable;
 mod window;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -136,6 +138,8 @@ struct ItemState {
     stored: GroupSet,
     finished: bool,
     finishing: bool,
+    /// Set if the file has a base, and so chooses its own pieces.
+    delta: Option<Box<delta::Delta>>,
 }
 
 #[derive(Debug)]
@@ -326,12 +330,14 @@ impl Download {
     pub(crate) fn handle_seeding_announcement(&mut self, device: DeviceId) {
         if let Some(seeder) = self.seeders.get_mut(&device) {
             (seeder.failures, seeder.backoff_until) = (0, None);
+            self.picker.requeued.extend(std::mem::take(&mut seeder.unreadable).set_aside);
         }
     }
 
     /// Cancels the requests to a seeder, and requeues their pieces.
     fn requeue_seeder_requests(&mut self, device: DeviceId) {
         let Some(seeder) = self.seeders.get_mut(&device) else { return };
+        self.picker.requeued.extend(std::mem::take(&mut seeder.unreadable).set_aside);
         for (number, request) in std::mem::take(&mut seeder.requests) {
             self.steps.push_back(DownloadAction::Frame(device, Frame::RangesCancel { request: number }));
             self.unstored_bytes -= request.bytes;
@@ -420,6 +426,11 @@ impl Download {
         }
         self.endgame_checked_at = now;
         self.finalize_complete_files();
+        match self.phase {
+            Phase::Manifest { .. } if !self.paused => self.request_manifest(now, counters),
+            Phase::Running if !self.paused => self.send_requests(now, counters),
+            _ => {}
+        }
         let any = self.is_supplied(now);
         let idle = self.seeders.values().all(|seeder| seeder.requests.is_empty());
         if !any && idle && !self.paused && !self.waiting && self.is_missing_data() {
@@ -427,14 +438,6 @@ impl Download {
             self.steps.push_back(DownloadAction::Event(DownloadEvent::Waiting));
         }
         self.waiting &= !any;
-        if self.paused {
-            return;
-        }
-        match self.phase {
-            Phase::Manifest { .. } => self.request_manifest(now, counters),
-            Phase::Preparing => {}
-            Phase::Running => self.send_requests(now, counters),
-        }
     }
 
     fn is_missing_data(&self) -> bool {
@@ -468,12 +471,14 @@ impl Download {
             return self.make_progress(now, counters);
         };
         self.received_at = now;
-        if let (BulkFrame::Proof { file, range, hashes, .. }, Some(served)) = (&frame, &mut self.served)
-            && let Some((size_bytes, _)) = manifest.file(*file)
-        {
-            served.trees.insert(*file, size_bytes, *range, hashes);
+        let has_gained_room = !had_room && seeder.has_room();
+        if let BulkFrame::Proof { file, range, hashes, .. } = &frame {
+            self.compare_with_base(*file, *range, hashes);
+            if let (Some(served), Some((size_bytes, _))) = (&mut self.served, manifest.file(*file)) {
+                served.trees.insert(*file, size_bytes, *range, hashes);
+            }
         }
-        if done.is_empty() && (had_room || !seeder.has_room()) {
+        if done.is_empty() && !has_gained_room {
             return;
         }
         // Received bytes move from the request to the disk queue, and still count against the budget of bytes requested
@@ -518,10 +523,10 @@ impl Download {
                 self.unstored_bytes -= request.bytes;
                 self.picker.requeued.extend(request.ranges());
             }
+        } else if reason == RefusedReason::ReadFailed && seeder.holding == Holding::Whole {
+            self.handle_failed_read(device, number, &mut counters.rate_limit);
         } else {
-            // The seeder cannot serve this content. Its next announcement or a new link ends the backoff.
-            seeder.failures = seeder.failures.max(4);
-            seeder.back_off(now);
+            seeder.back_off_long(now);
             self.requeue_seeder_requests(device);
         }
         self.make_progress(now, counters);
@@ -551,6 +556,7 @@ impl Download {
                         served.record_stored(&self.segments, file, range, range_bytes(range, size_bytes));
                     }
                     if state.stored.is_whole(size_bytes) {
+                        state.delta = None;
                         self.to_finish.push(file);
                     }
                 }

@@ -6,6 +6,7 @@ use rockpool_base::Rng;
 
 use crate::common::segment_set::SegmentSet;
 use crate::transfer::GroupRange;
+use crate::transfer::rate_limit::RateLimit;
 use crate::transfer::segments::{Position, Segments};
 
 /// The pieces of a download that no seeder is being asked for.
@@ -13,6 +14,8 @@ use crate::transfer::segments::{Position, Segments};
 pub(super) struct Picker {
     /// Pieces whose requests failed. They come first.
     pub(super) requeued: VecDeque<(u32, GroupRange)>,
+    /// Pieces of files with a base, which nobody was asked for yet.
+    pub(super) unrequested: VecDeque<(u32, GroupRange)>,
     /// The segments that are partly requested, each with the position to continue from.
     begun: BTreeMap<usize, Position>,
     untouched: SegmentSet,
@@ -31,8 +34,8 @@ pub(super) struct Choice<'a> {
 impl Picker {
     /// Creates a picker. Downloaders of one offer need different seeds, so that they ask for different segments.
     pub(super) fn new(seed: u64) -> Picker {
-        let (requeued, begun, untouched) = Default::default();
-        Picker { requeued, begun, untouched, rng: Rng::new(seed, "segments") }
+        let (requeued, unrequested, begun, untouched) = Default::default();
+        Picker { requeued, unrequested, begun, untouched, rng: Rng::new(seed, "segments") }
     }
 
     pub(super) fn start(&mut self, segments: &Segments) {
@@ -43,13 +46,23 @@ impl Picker {
     pub(super) fn take(
         &mut self,
         choice: &Choice<'_>,
+        limit: &RateLimit,
         next_missing: impl Fn(Position, Position) -> Option<(u32, GroupRange)>,
     ) -> Option<(u32, GroupRange)> {
         let Choice { segments, offered, .. } = *choice;
         let is_offered = |segment: usize| offered.is_none_or(|offered| offered.contains(segment));
-        if let Some(at) = self.requeued.iter().position(|(file, range)| is_offered(segments.containing(*file, *range)))
-        {
+        let has = |(file, range): &(u32, GroupRange)| is_offered(segments.containing(*file, *range));
+        // Copies of a piece are matched by their first group, so a requeued piece must keep its length.
+        if let Some(at) = self.requeued.iter().position(has) {
             return self.requeued.remove(at);
+        }
+        if let Some((file, whole)) = self.unrequested.iter().position(has).and_then(|at| self.unrequested.remove(at)) {
+            let range = limit.shorten(whole);
+            if range != whole {
+                self.unrequested
+                    .push_front((file, GroupRange { first: range.end(), count: whole.count - range.count }));
+            }
+            return Some((file, range));
         }
         loop {
             let begun = self.begun.iter().map(|(segment, from)| (*segment, *from)).find(|it| is_offered(it.0));
@@ -57,6 +70,7 @@ impl Picker {
             self.untouched.remove(segment);
             self.begun.remove(&segment);
             if let Some((file, range)) = next_missing(from, segments.start(segment + 1)) {
+                let range = limit.shorten(range);
                 self.begun.insert(segment, (file, range.end()));
                 return Some((file, range));
             }

@@ -1,11 +1,12 @@
 //! Range requests to a seeder, and validation of the frames that answer them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use rockpool_proto::DeviceId;
 
+use super::unreadable::Unreadable;
 use super::window::{Issued, Window};
 use crate::common::segment_set::SegmentSet;
 use crate::common::time::Time;
@@ -60,6 +61,9 @@ pub(crate) struct SeederState {
     /// The number of consecutive failed attempts to download from this seeder.
     pub(crate) failures: u32,
     pub(crate) backoff_until: Option<Time>,
+    pub(super) unreadable: Unreadable,
+    /// The files that it could not read before its last rest.
+    pub(super) lacked: BTreeSet<u32>,
     pub(crate) banned: bool,
     /// Whether the seeder's link is up.
     pub(crate) reachable: bool,
@@ -75,6 +79,8 @@ impl SeederState {
             assigned: None,
             failures: 0,
             backoff_until: None,
+            unreadable: Unreadable::default(),
+            lacked: BTreeSet::new(),
             banned: false,
             reachable: false,
         }
@@ -110,6 +116,12 @@ impl SeederState {
         self.failures = self.failures.saturating_add(1);
         self.backoff_until = Some(now.after(rest));
         self.window.shrink();
+    }
+
+    /// Backs off from a seeder that cannot serve the content. Its next announcement or a new link ends that.
+    pub(super) fn back_off_long(&mut self, now: Time) {
+        self.failures = self.failures.max(4);
+        self.back_off(now);
     }
 
     /// Records a request for pieces that do not overlap, and returns their size in bytes.

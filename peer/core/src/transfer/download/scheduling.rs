@@ -38,8 +38,10 @@ impl Download {
         for (_, device) in free {
             let share = (self.seeders[&device].window.bytes() / 4).clamp(REQUEST_BYTES_MIN, REQUEST_BYTES_MAX);
             let mut pieces = self.take_pieces(&manifest, device, share.min(budget), &counters.rate_limit);
-            if pieces.is_empty() {
+            if pieces.is_empty() && self.seeders[&device].unreadable.files.is_empty() {
                 pieces = self.duplicate_slow_request(now, device);
+            } else if pieces.is_empty() && self.rest_if_exhausted(now, device) {
+                return self.send_request(now, counters);
             }
             if pieces.is_empty() {
                 continue;
@@ -70,20 +72,27 @@ impl Download {
         let copies = others.filter_map(|other| other.holding.segments()).chain(&seeder.assigned).collect();
         let choice = Choice { segments: &self.segments, offered: seeder.holding.segments(), copies };
         // A set, because a piece that was requested twice in the endgame can be requeued twice.
-        let (mut pieces, mut bytes) = (BTreeSet::new(), 0);
+        let (mut pieces, mut set_aside, mut bytes) = (BTreeSet::<(u32, GroupRange)>::new(), Vec::new(), 0);
         while pieces.len() < PIECES_PER_REQUEST_MAX && bytes < bytes_max.min(limit.request_bytes_max()) {
-            // Only new pieces are shortened. Copies of a piece are matched by their first group, so a requeued piece must
-            // keep its length.
-            let next = self.picker.take(&choice, |from, end| {
-                next_missing_piece(manifest, &self.items, from, end).map(|(file, range)| (file, limit.shorten(range)))
-            });
+            let next =
+                self.picker.take(&choice, limit, |from, end| next_missing_piece(manifest, &self.items, from, end));
             let Some((file, range)) = next else { break };
+            if seeder.unreadable.files.contains(&file) {
+                set_aside.push((file, range));
+                continue;
+            }
+            let is_suspect = |file: u32| seeder.unreadable.suspects.contains(&file);
+            if pieces.first().is_some_and(|&(first, _)| first != file && (is_suspect(first) || is_suspect(file))) {
+                self.picker.requeued.push_front((file, range));
+                break;
+            }
             let is_received = self.items[file as usize].stored.contains(range.first)
                 || self.being_stored.contains(&(file, range.first));
             if !is_received && pieces.insert((file, range)) {
                 bytes += manifest.file(file).map_or(0, |(size_bytes, _)| range_bytes(range, size_bytes));
             }
         }
+        self.seeders.entry(device).and_modify(|it| it.unreadable.set_aside.extend(set_aside));
         pieces.into_iter().collect()
     }
 }
@@ -99,7 +108,9 @@ fn next_missing_piece(
         let (index, group) = from;
         let state = items.get(index as usize)?;
         let missing = match manifest.file(index) {
-            Some((size_bytes, _)) if size_bytes > 0 => state.stored.next_missing(group, group_count(size_bytes)),
+            Some((size_bytes, _)) if size_bytes > 0 && state.delta.is_none() => {
+                state.stored.next_missing(group, group_count(size_bytes))
+            }
             _ => None,
         };
         match missing {

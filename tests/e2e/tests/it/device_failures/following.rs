@@ -153,3 +153,17 @@ fn following_ends_when_private_files_arrive_by_a_side_route() -> Result<()> {
     assert!(!is_followed()?);
     Ok(())
 }
+
+#[test]
+fn accepting_a_person_warns_of_the_next_device() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (mut at_ann, _at_bob) = fixture.open_and_link()?;
+    let (inbox, notes) = (fixture.folder.path().join("inbox"), fixture.folder.path().join("notes"));
+    fixture.ann.must(&["accept", "bob", "--to", path_as_utf8(&inbox)?])?;
+    let phone = Device::new(fixture.folder.path(), "phone", &fixture.cluster.address()?)?;
+    phone.link(&fixture.bob)?;
+    let _at_phone = phone.open(POOL)?;
+    std::fs::write(&notes, "one")?;
+    phone.must(&["send", path_as_utf8(&notes)?])?;
+    at_ann.wait_for("a warning", DEADLINE, |event| event.to_string().contains("its files are not accepted")).map(drop)
+}

@@ -3,6 +3,7 @@
 
 mod access;
 mod following;
+mod whispered_files;
 
 use anyhow::{Context, Result};
 use rockpool_e2e::device::Outcome;

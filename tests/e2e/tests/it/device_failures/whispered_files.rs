@@ -1,0 +1,43 @@
+//! Tests that neither reuse nor following passes on a whispered file.
+
+use super::*;
+
+const WHISPER: &[&str] = &["whisper", "bob", "--file"];
+
+#[test]
+fn a_whispered_file_is_copied_only_for_a_whisper_of_its_reader() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (root, ann) = (fixture.folder.path(), &fixture.ann);
+    let cy = Device::new(root, "cy-laptop", &fixture.cluster.address()?)?;
+    cy.sign_up("cy", "Cy", PASSWORD)?;
+    cy.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
+    let ((_at_ann, mut at_bob), mut at_cy) = (fixture.open_and_link()?, cy.open(POOL)?);
+    at_cy.wait_linked("bob-desktop")?;
+    let cases =
+        [(ann, WHISPER, "one", 6), (ann, WHISPER, "two", 0), (&cy, WHISPER, "three", 6), (ann, &["send"], "four", 6)];
+    for (from, command, name, received_bytes) in cases {
+        std::fs::write(root.join(name), "secret")?;
+        from.must(&[command, &[path_as_utf8(&root.join(name))?]].concat())?;
+        at_bob.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["name"] == name)?;
+        let done = fixture.bob.must(&["get", name, "--to", path_as_utf8(&root.join("in"))?])?;
+        assert_eq!(done["received_bytes"], received_bytes, "{name}");
+    }
+    Ok(())
+}
+
+#[test]
+fn following_is_refused_where_a_whisper_is_arriving() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_at_ann, mut at_bob) = fixture.open_and_link()?;
+    let (docs, to) = (fixture.folder.path().join("docs"), fixture.folder.path().join("in"));
+    std::fs::create_dir(&docs)?;
+    ["x", "y"].into_iter().try_for_each(|name| std::fs::write(docs.join(name), name))?;
+    fixture.ann.must(&[WHISPER, &[path_as_utf8(&docs)?]].concat())?;
+    std::fs::remove_file(docs.join("y"))?;
+    at_bob.wait_for("the offer", DEADLINE, |event| event["event"] == "offer")?;
+    let mut get = RunningDownload::start(&fixture.bob, "docs", &to)?;
+    get.wait_until_received(1)?;
+    assert_refused(fixture.bob.run(&["send", "--follow", path_as_utf8(&to)?]), 2, "a whisper is being downloaded");
+    fixture.bob.must(&["close"])?;
+    get.finish().map(drop)
+}
