@@ -62,7 +62,7 @@ pub(super) fn run(
             Outcome::Allocated(files.made())
         }
         (FileJob::Complete, Some(files)) => {
-            return complete(&files, earlier, record.options.replace == Replace::SameName, trash);
+            return complete(&files, record, earlier, record.options.replace == Replace::SameName, trash);
         }
         (FileJob::Allocate | FileJob::Complete, None) => unreachable!("the manager audits files before it uses them"),
         (FileJob::RemovePartial, Some(files)) => {
@@ -168,6 +168,7 @@ fn may_share_folder(manifest: &Manifest, record: &DownloadRecord, old: &Download
 
 fn complete(
     files: &Download,
+    record: &DownloadRecord,
     earlier: &[EarlierDownload],
     prunes: bool,
     trash: &mut TrashBatch,
@@ -186,8 +187,19 @@ fn complete(
     // A finished download stays if only some of its files were updated, so that a later one can replace the others.
     let is_whole = !(0..).zip(files.manifest().items()).any(|(position, _)| files.is_skipped(position));
     let replaced = earlier.iter().filter(|old| old.is_replaced && (is_whole || old.record.is_unfinished()));
-    let replaced = replaced.map(|old| old.root).collect();
+    let replaced = replaced.filter(|old| has_inherited(files, record, &old.record)).map(|old| old.root).collect();
     Ok(JobOutput::Completed { source, locations, paths: files.top_paths(), renamed, replaced })
+}
+
+/// Returns whether a download counts the unchanged files that `old` created as its own. It does not if its audit came before
+/// the withdrawal that makes it a version. Only `old` then knows that they are not the user's.
+fn has_inherited(files: &Download, record: &DownloadRecord, old: &DownloadRecord) -> bool {
+    let (manifest, Some(old_manifest)) = (files.manifest(), &old.manifest) else { return true };
+    record.placement.preexisting.iter().flatten().filter(|at| !files.is_skipped(**at)).all(|&at| {
+        let path = manifest.items().get(at as usize).map(|it| &it.path);
+        let found = old_manifest.items().binary_search_by(|it| Some(&it.path).cmp(&path)).map(|it| it as u32);
+        !found.is_ok_and(|it| old_manifest.file(it) == manifest.file(at) && old.placement.may_delete(it))
+    })
 }
 
 fn renamed_view((path, offered, why): (PathBuf, String, RenameReason)) -> RenamedView {
