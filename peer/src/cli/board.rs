@@ -106,7 +106,7 @@ async fn export_svg(context: &Context, mut local: LocalClient, file: Option<Path
     match file.filter(|file| file.as_os_str() != "-") {
         None => context.print(&json!({ "svg": svg }), |_| say!("{}", svg.trim_end())),
         Some(file) => {
-            search::write_new_private_file(&file, svg.lines().map(str::to_owned))?;
+            search::write_new_private_file(context, &file, svg.lines().map(str::to_owned))?;
             context.print(&json!({ "file": file.to_string_lossy() }), |_| {
                 say!("The board is in {}", print::format_path(&file))
             });

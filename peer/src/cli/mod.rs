@@ -54,6 +54,7 @@ mod delivery_text;
 mod doctor;
 mod downloads;
 mod durations;
+mod following;
 mod get;
 mod history;
 mod known_pools;

@@ -98,7 +98,7 @@ pub(super) async fn export_history(context: &Context, args: ExportArgs) -> Resul
         return Ok(());
     };
     let (count, shown) = (messages.len(), print::format_path(&file));
-    write_new_private_file(&file, lines)?;
+    write_new_private_file(context, &file, lines)?;
     context.print(&serde_json::json!({ "messages": count, "file": file.to_string_lossy() }), |_| {
         say!("{count} {} in {shown}", print::plural(count, "message is", "messages are"));
     });
@@ -106,8 +106,13 @@ pub(super) async fn export_history(context: &Context, args: ExportArgs) -> Resul
 }
 
 /// Writes a file that doesn't exist yet, and that only its owner can read.
-pub(super) fn write_new_private_file(file: &Path, lines: impl Iterator<Item = String>) -> Result<(), ApiError> {
+pub(super) fn write_new_private_file(
+    context: &Context,
+    file: &Path,
+    lines: impl Iterator<Item = String>,
+) -> Result<(), ApiError> {
     let shown = print::format_path(file);
+    super::following::end_following(context, [file])?;
     write_lines(file, lines).map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => ApiError::new(ErrorCode::Invalid, format!("{shown} exists: name a new file")),
         _ => ApiError::new(ErrorCode::Disk, format!("cannot write {shown}: {error}")),

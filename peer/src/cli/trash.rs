@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::confirm::confirm;
 use super::daemon_commands::absolute_path;
+use super::following::{end_following, resolve};
 use super::{Context, paths, print};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{TrashItem, TrashKind};
@@ -109,17 +110,7 @@ fn prepare_destination(context: &Context, to: &Path, files: &[(PathBuf, u64)]) -
     if resolve(to).starts_with(resolve(&context.home.root().join("trash"))) {
         return Err(ApiError::new(ErrorCode::Invalid, "that folder is in the trash. Name another: --to DIR"));
     }
-    let paths = Vec::from_iter(files.iter().map(|(path, _)| resolve(&to.join(path)).to_string_lossy().into_owned()));
-    for path in context.home.end_followings(&paths)? {
-        note!("Warning: your offer of {} is no longer followed", print::sanitize_line(&path));
-    }
-    Ok(())
-}
-
-/// Resolves the links in as much of a path as exists.
-fn resolve(path: &Path) -> PathBuf {
-    let from = |top: &Path| Some(rockpool_os::name::canonicalize(top).ok()?.join(path.strip_prefix(top).ok()?));
-    path.ancestors().find_map(from).unwrap_or_else(|| path.to_owned())
+    end_following(context, files.iter().map(|(path, _)| to.join(path)))
 }
 
 fn print_item(item: &TrashItem) {

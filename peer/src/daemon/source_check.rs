@@ -142,6 +142,12 @@ impl Checker {
             Ok(found) => found,
             Err(why) => return Ok(Survey { stall: Some(why), ..survey }),
         };
+        let was_sent_as_file =
+            |top: &&WalkEntry| manifest.top_level_items().any(|it| it[0].is_file() && it[0].path == top.name);
+        if let Some(folder) = found.iter().filter(|it| it.name.len() == 1 && it.stamp.is_none()).find(was_sent_as_file)
+        {
+            return Ok(Survey { stall: Some(format!("{} is now a folder", shown(&folder.path))), ..survey });
+        }
         let (items, mut is_found) = (manifest.items(), vec![false; source.files.len()]);
         found.retain(|entry| {
             let at = items.binary_search_by(|it| it.path.cmp(&entry.name)).ok();

@@ -64,6 +64,7 @@ pub(super) async fn back_up(context: &Context, args: BackupArgs) -> Result<(), A
     }
     let snapshot = Snapshot::take(home, None).await?;
     let names = saved_file_names(home).map_err(|error| disk_error("read", home.root(), &error))?;
+    super::following::end_following(context, [&args.file])?;
     let file = rockpool_os::private::create_new(&args.file).map_err(|error| match error.kind() {
         ErrorKind::AlreadyExists => exists(),
         _ => disk_error("write", &args.file, &error),

@@ -160,3 +160,16 @@ async fn neither_a_deleted_nor_a_busy_file_holds_up_a_followed_folder() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn following_covers_neither_an_export_nor_a_folder_in_place_of_a_file() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("docs/x", "1"), ("single", "2")]);
+    ann.send_to(&bob, &["docs", "--follow"]).await;
+    ann.expect(&["export", "docs/all.txt"], 0, &["no longer followed"]).await;
+    ann.send_to(&bob, &["single", "--follow"]).await;
+    fs::remove_file(ann.folder().join("single")).unwrap();
+    change(&mut ann, &hub, &[("single/key", "secret")]).await;
+    wait_until(async || ann.uploads().await[1].paused.as_ref().is_some_and(|it| it.contains("now a folder"))).await;
+}
