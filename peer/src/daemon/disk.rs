@@ -121,7 +121,9 @@ impl PoolDaemon {
                 let copies = Vec::from_iter(
                     copies.iter().flatten().filter_map(|it| Some((self.storage.sources.get(it.holder)?, it.held_item))),
                 );
+                let repaired = files.clone().filter(|_| job == FileJob::Complete && self.open.is_mirrored(&record));
                 self.run_job(token, move || {
+                    repaired.map_or(Ok(()), |it| it.replace_damaged_files()).map_err(disk_error)?;
                     let output = file_jobs::run(job, manifest, &record, files, &earlier, &copies, &mut trash);
                     if let Some(text) = trash.finish() {
                         let _ = loop_events.blocking_send(LoopEvent::Trashed { root: token.root, text, is_early });

@@ -153,6 +153,7 @@ impl PoolDaemon {
     /// Reports a failed read to the state machine. For an own offer it is reported as temporary, since only the check
     /// can tell what became of the file.
     pub(super) fn on_read_failed(&mut self, root: Root, ticket: Ticket, mut failure: ReadFailure) {
+        let was_whole = self.open.peer().serves_download(root);
         if self.storage.unreadable.insert(root) {
             tracing::warn!(error = %failure, "cannot read an offered file");
             self.storage.unchecked.insert(root);
@@ -169,6 +170,9 @@ impl PoolDaemon {
             self.open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
         }
         self.open.input(Input::RangeRead(ticket, Err(failure)));
+        if was_whole && !self.open.peer().serves_download(root) {
+            self.downloads.repair_mirror(&mut self.open);
+        }
     }
 
     pub(super) fn on_sources_checked(&mut self, mut results: Vec<CheckedOffer>) {

@@ -158,9 +158,11 @@ impl Storage {
     }
 }
 
-/// Returns whether a download is still served when a file of it has changed. A mirror fetches a whole copy instead.
+/// Returns whether a download is still served when a file of it has changed. In place of the user's, a mirror fetches its own.
 pub(super) fn may_serve_in_part(home: &HomeFolder, pool: PoolId, source: &Source) -> bool {
-    source.files.iter().flatten().nth(1).is_some() && matches!(home.mirror_limit(pool), Ok(None))
+    source.files.iter().flatten().nth(1).is_some_and(|file| {
+        file.path.starts_with(home.mirror_path(&pool.to_string())) || matches!(home.mirror_limit(pool), Ok(None))
+    })
 }
 
 pub(super) fn store_error(error: StoreError) -> ApiError {

@@ -244,14 +244,24 @@ impl Downloads {
         served.filter(|root| accepting::has_arrived(open, &self.manager, *root)).collect()
     }
 
-    /// Stops serving a changed download, so that the mirror fetches its own copy. Own offers are checked separately.
+    /// Has the mirror repair its changed copy, or fetch one in place of the user's. Own offers are checked separately.
     #[doc(hidden)]
     pub fn on_copy_changed(&mut self, open: &mut OpenPool, root: Root, mut own_roots: impl Iterator<Item = Root>) {
         if self.manager.is_idle(root) && own_roots.all(|own| own != root) {
-            open.submit(Command::Unseed(root), Caller::nobody());
-            open.mirror.iter_mut().for_each(|mirror| mirror.retry_at = Time::default());
-            self.update_mirror(open);
+            let command = match self.manager.record(root).is_some_and(|it| open.is_mirrored(it)) {
+                true => Command::Transfer(TransferCommand::MarkIncomplete(root)),
+                false => Command::Unseed(root),
+            };
+            open.submit(command, Caller::nobody());
+            self.repair_mirror(open);
         }
+    }
+
+    /// Has the mirror fetch at once what it no longer serves whole.
+    #[doc(hidden)]
+    pub fn repair_mirror(&mut self, open: &mut OpenPool) {
+        open.mirror.iter_mut().for_each(|mirror| mirror.retry_at = Time::default());
+        self.update_mirror(open);
     }
 
     /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.

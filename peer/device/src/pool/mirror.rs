@@ -103,7 +103,7 @@ impl Mirror {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
             // The user's own download stands in for a copy while it is served. A partial or failed one hands the record back.
             let is_spent = |it: &DownloadRecord| match it.seedable() {
-                Some(_) => !peer.serves(root),
+                Some(_) => !peer.serves_download(root) && !is_own(root),
                 None => it.state == RecordState::Gone || self.on_disk.contains(&root),
             };
             let is_users = record.is_some_and(|it| !(self.contains(it) || (manager.is_idle(root) && is_spent(it))));

@@ -74,6 +74,22 @@ impl Download {
         Ok(())
     }
 
+    /// Puts each finished file in the place of whatever had taken its name. In a mirror's folder that is a damaged copy.
+    pub(crate) fn replace_damaged_files(&self) -> Result<()> {
+        let finished = self.state.lock().finished.clone();
+        let in_use = BTreeSet::from_iter(finished.values());
+        for (position, item) in indexed_files(&self.manifest) {
+            let proper = self.layout.local_path(&item.path);
+            if let Some(path) = finished.get(&position).filter(|_| !in_use.contains(&proper))
+                && self.root.symlink_metadata(&proper).is_ok_and(|it| it.is_file())
+            {
+                self.root.rename(path, &self.root, &proper).map_err(|error| self.io_error(Some(item), error))?;
+                self.set_finished(position, item, self.layout.local_name(&item.path), None);
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the unedited files and the folders that `earlier` downloads created where this one needs the other kind.
     /// They cannot wait until the download is complete, since a folder has no numbered name. A folder that also holds
     /// anything else stays whole.

@@ -229,3 +229,25 @@ async fn running_mirror_fetches_a_file_that_its_disk_has_lost() {
     fs::remove_file(&copy).unwrap();
     wait_until(async || fs::read(&copy).is_ok_and(|it| it == b"sea")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_serves_its_intact_files_and_replaces_a_damaged_one() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    let Ok(Reply::Mirror(mirror)) = bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await else {
+        panic!()
+    };
+    write_files(ann.folder(), &[("d/a", "1"), ("d/b", "2")]);
+    let id = ann.send_to(&bob, &["d"]).await;
+    wait_for_mirrored(&bob, 1).await;
+    ann.close().await;
+    write_files(&mirror.folder.join(&id), &[("d/a", "x")]);
+    let cleo = TestDevice::open(&hub, "cleo").await;
+    cleo.wait_for_offer(&id).await;
+    let _lines = cleo.start_download(&id, &cleo.folder().join("in"), 0).await;
+    wait_for_file(&cleo, "in/d/b", "2").await;
+    wait_for_mirrored(&bob, 0).await;
+    ann.reopen(&hub).await;
+    wait_for_mirrored(&bob, 1).await;
+    assert_eq!(list_files(&mirror.folder.join(&id)), ["d/a=1", "d/b=2"]);
+}

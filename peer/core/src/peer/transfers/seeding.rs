@@ -59,7 +59,8 @@ impl Seeding {
     }
 
     pub(crate) fn serves_download(&self, root: Root) -> bool {
-        self.downloaded.contains(&root)
+        // With an own offer of the content, it is that offer's files that are incomplete.
+        self.downloaded.contains(&root) && (!self.incomplete.contains(&root) || self.offers_of(root).next().is_some())
     }
 
     pub(super) fn public_manifest(&self, root: Root) -> Option<&Arc<Manifest>> {
