@@ -254,12 +254,13 @@ impl Play<'_> {
         }
         self.world.wait(MOMENT * 2)?;
         self.eventually(20, Play::check_people)?;
-        for device in Vec::from_iter(self.sights.keys().copied()) {
-            for person in self.sights.get(&device).map(|sight| sight.blocked.clone()).unwrap_or_default() {
-                self.ask(device, json!({ "kind": "moderation", "what": "block", "person": person, "on": false }))?;
-            }
-        }
         self.eventually(20, |play| {
+            // A revoked device's block arrives only once somebody has vouched for it.
+            for device in Vec::from_iter(play.sights.keys().copied()) {
+                for person in play.sights.get(&device).map(|sight| sight.blocked.clone()).unwrap_or_default() {
+                    play.ask(device, json!({ "kind": "moderation", "what": "block", "person": person, "on": false }))?;
+                }
+            }
             play.check()?;
             for (device, holder) in play.model.devices.iter().enumerate() {
                 let may_be_out = play.model.is_out(device) || play.model.people[holder.person].is_being_removed;
