@@ -1,24 +1,14 @@
 // Invites that say what they are for, the pool's log, names and pictures, passkeys, the scanner, and an account's end.
 
-import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import type { Page } from "@playwright/test";
 import { encode } from "uqr";
+import { freePort } from "./ports";
 import { agree, askToLink, button, isIn, own, press, signUp, submit, visitAsGuest } from "./steps";
 import { guestLink, serve } from "./tabs";
 import { PASSWORD, expect, inspect, message, say, section, test } from "./world";
 
 const heading = (page: Page, name: string) => page.getByRole("heading", { name });
-
-/** The origin for passkeys names the port, so it has to be known before the node starts. */
-async function freePort() {
-  const server = createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), "close");
-  return port;
-}
 
 /** Replaces the page's camera with one that sees a QR code. */
 const holdUpCode = (page: Page, text: string) =>

@@ -5,6 +5,7 @@ import { cpSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:f
 import { join } from "node:path";
 import type { Page } from "@playwright/test";
 import { PHONE, bottomBar, isCached, launchPhone, more, notifications, openPage, sayByTouch, setFocus } from "./phones";
+import { freePort } from "./ports";
 import { Node } from "./programs";
 import { askToLink, button, createPool, isIn, press, signUp, visitAsGuest } from "./steps";
 import { digest, generate, guestLink, serve, share } from "./tabs";
@@ -18,6 +19,8 @@ const card = (page: Page, name: string) => page.getByRole("group", { name, exact
 test("the app installs, starts offline with its history, and delivers what was written there @full-chromium", async ({
   world,
 }) => {
+  const ports = ["--grpc", `127.0.0.1:${await freePort()}`, "--web", `127.0.0.1:${await freePort()}`];
+  world.node(...ports);
   const url = await serve(world);
   const [ann, bob] = await world.pool("ann", "bob");
   await ann.run("say", "said before");
@@ -37,7 +40,6 @@ test("the app installs, starts offline with its history, and delivers what was w
   await devtools.send("Network.clearBrowserCache");
   await phone.close();
 
-  const grpc = (await world.node().address()).split("/")[2];
   await Promise.all([ann.run("close"), bob.run("close")]);
   await world.node().kill();
   phone = await launchPhone(world);
@@ -50,7 +52,7 @@ test("the app installs, starts offline with its history, and delivers what was w
   await expect(page.getByText("The server can't be reached.", { exact: true })).toBeVisible();
   await inspect(page, "offline");
 
-  await new Node(world.node().data, ["--grpc", grpc, "--web", new URL(url).host]).address();
+  await new Node(world.node().data, ports).address();
   await ann.open();
   await ann.daemon!.says(/written offline/, 180_000);
 });

@@ -16,7 +16,7 @@ pub(crate) fn config(folder: &Path, flags: &[(&'static str, String)]) -> Config 
     let mut all = vec![("data", folder.to_str().unwrap().to_owned())];
     for listener in ["grpc", "pg", "http"] {
         if flags.iter().all(|(key, _)| *key != listener) {
-            all.push((listener, "127.0.0.1:0".to_owned()));
+            all.push((listener, format!("127.0.0.1:{}", crate::ports::claim_port().unwrap())));
         }
     }
     all.extend(flags.iter().cloned());

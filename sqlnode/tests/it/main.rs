@@ -6,5 +6,7 @@ mod later_formats;
 mod local_snapshots;
 mod moved_paths;
 mod pg_protocol;
+#[path = "../../../tests/e2e/src/ports.rs"]
+mod ports;
 mod services_grpc;
 mod store;

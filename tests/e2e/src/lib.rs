@@ -28,6 +28,7 @@ pub mod lab;
 pub mod machine;
 pub mod namespace;
 pub mod node;
+mod ports;
 pub mod postgres;
 pub mod preload;
 pub mod process;

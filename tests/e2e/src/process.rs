@@ -5,10 +5,6 @@ use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, TcpListener};
-use std::ops::Range;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::net::{SocketAddr as UnixAddress, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -68,25 +64,8 @@ pub fn within<T>(time: Duration, mut condition: impl FnMut() -> Option<T>) -> Op
 }
 
 /// Returns a free loopback port that no other test process gets while this one lives.
-///
-/// It lies below the kernel's ephemeral range, so that no outgoing connection takes it before a node binds it, or while
-/// the node is down.
 pub fn free_port() -> Result<u16> {
-    const PORTS: Range<u32> = 26_000..32_768;
-    /// An abstract socket for each port in use, whose name is the claim.
-    static CLAIMS: Mutex<Vec<UnixDatagram>> = Mutex::new(Vec::new());
-    let count = PORTS.end - PORTS.start;
-    for offset in 0..count {
-        let port = u16::try_from(PORTS.start + (std::process::id() % count * 61 + offset) % count)?;
-        let name = UnixAddress::from_abstract_name(format!("rockpool-test-port-{port}"))?;
-        if let Ok(claim) = UnixDatagram::bind_addr(&name)
-            && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
-        {
-            CLAIMS.lock().unwrap_or_else(PoisonError::into_inner).push(claim);
-            return Ok(port);
-        }
-    }
-    bail!("no port is free")
+    crate::ports::claim_port().context("no port is free")
 }
 
 /// Wraps a command in a file size limit, so that writes beyond `file_bytes_max` fail as on a full disk.

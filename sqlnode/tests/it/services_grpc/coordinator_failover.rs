@@ -97,8 +97,8 @@ async fn seat_is_reserved_for_device_whose_node_crashes() {
 }
 
 /// Returns an address that refuses connections.
-async fn refusing_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap()
+fn refusing_address() -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], crate::ports::claim_port().unwrap()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -109,7 +109,7 @@ async fn unreachable_coordinator_is_replaced_and_steps_down() {
     let pool = one.create_pool(&ann, &[&bob]).await;
     let mut ann_stream = ann.open_stream(&one, &pool).await.unwrap();
     let place = ann_stream.seat_of(&ann);
-    cluster.redirect_connections(2, 1, refusing_address().await);
+    cluster.redirect_connections(2, 1, refusing_address());
     let mut bob_stream = bob.open_stream(&two, &pool).await.unwrap();
     assert!(bob_stream.lease_epoch > ann_stream.lease_epoch);
     assert_eq!(
@@ -166,7 +166,7 @@ async fn coordinator_heartbeat_detects_undelivered_revocation() {
     let phone = one.login("ann", PASSWORD, &TestDevice::new("phone")).await.unwrap();
     let pool = one.create_pool(&ann, &[]).await;
     let mut stream = phone.open_stream(&one, &pool).await.unwrap();
-    cluster.redirect_connections(2, 1, refusing_address().await);
+    cluster.redirect_connections(2, 1, refusing_address());
     let revoke = wire::RevokeDeviceRequest { device_id: phone.device.device_id.clone() };
     two.devices().revoke(ann.authorized(revoke)).await.unwrap();
     let began = Instant::now();
