@@ -73,3 +73,21 @@ test("a tab fetches only what it lacks of a grown or renamed file, and media wit
   await expect(button(page, "Save new.mp3")).toBeVisible();
   await expect(button(page, "Download old.mp3")).toBeVisible();
 });
+
+test("a large photo goes out at screen size, unless its sender wants the original", async ({ world }) => {
+  const [ann] = await world.pool("ann");
+  const page = await world.pageOf(ann);
+  const buffer = await draw(page, "image/jpeg", 4000, 3000, 40);
+  for (const [name, width] of [
+    ["small.jpg", 2560],
+    ["whole.jpg", 4000],
+  ] as const) {
+    await page.getByLabel("Share files").setInputFiles({ name, mimeType: "image/jpeg", buffer });
+    await expect(page.getByLabel("Reduce photos")).toBeChecked();
+    await page.getByLabel("Reduce photos").setChecked(width < 4000);
+    await press(page.getByRole("dialog"), "Share");
+    await press(page, `Enlarge ${name}`);
+    await expect(page.getByRole("dialog").getByRole("img")).toHaveJSProperty("naturalWidth", width);
+    await page.keyboard.press("Escape");
+  }
+});

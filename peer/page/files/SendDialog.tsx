@@ -10,6 +10,7 @@ import { cameraFiles, hasCameraPaths, isPictureName, isVoiceNote } from "./media
 import { withoutMetadata } from "./metadata";
 import { createObjectUrls } from "./objectUrls";
 import { ICONS, Name, plain } from "./parts";
+import { screenSized } from "./thumbnails";
 
 /** As in proto/src/limits.rs. */
 const CAPTION_CHARS_MAX = 1_000;
@@ -35,21 +36,29 @@ export function SendDialog(props: Props): JSX.Element {
   const [picked, setPicked] = createSignal(props.picked);
   const [caption, setCaption] = createSignal(props.caption);
   const [strips, setStrips] = createSignal(true);
+  const [shrinks, setShrinks] = createSignal(true);
   const tops = () => picked().filter((it) => it.path.length === 1);
   const isInPlace = () => picked().some((it) => it.place);
-  const size = () => (isInPlace() ? "" : bytes(picked().reduce((sum, it) => sum + (it.file?.size ?? 0), 0)));
+  const size = () => (isInPlace() ? "" : bytes(prepared().reduce((sum, it) => sum + (it.file?.size ?? 0), 0)));
   const excess = () => [...caption()].length - CAPTION_CHARS_MAX;
   let isOpen = true;
   onCleanup(() => (isOpen = false));
 
   const [cleaned] = createResource(async () => {
-    const all = new Map<File | undefined, File>();
+    const all = new Map<File | undefined, { whole: File; small?: File }>();
     for (const file of cameraFiles(props.picked)) {
       const clean = isOpen && (await withoutMetadata(file).catch(() => undefined));
-      if (clean) all.set(file, new File([clean], file.name, { type: file.type }));
+      if (!clean) continue;
+      const small = await screenSized(file).catch(() => undefined);
+      all.set(file, { whole: new File([clean], file.name, { type: file.type }), small });
     }
     return all;
   });
+  const prepared = (): Picked[] =>
+    picked().map((it) => {
+      const clean = strips() && cleaned()?.get(it.file);
+      return clean ? { ...it, file: (shrinks() && clean.small) || clean.whole } : it;
+    });
   const unchanged = () => cameraFiles(picked()).filter((file) => cleaned() && !cleaned()!.has(file));
   const maySend = () => excess() <= 0 && !(strips() && cleaned.loading);
 
@@ -60,9 +69,7 @@ export function SendDialog(props: Props): JSX.Element {
 
   function send(event: Event) {
     event.preventDefault();
-    if (!maySend()) return;
-    const clean = (it: Picked) => ({ ...it, file: cleaned()!.get(it.file) ?? it.file });
-    props.onSend(strips() ? picked().map(clean) : picked());
+    if (maySend()) props.onSend(prepared());
   }
 
   function pressed(event: KeyboardEvent) {
@@ -122,6 +129,12 @@ export function SendDialog(props: Props): JSX.Element {
           <label class="ui-tick">
             <input type="checkbox" checked={strips()} onChange={(event) => setStrips(event.target.checked)} />
             {t("Remove location and camera data")}
+          </label>
+        </Show>
+        <Show when={strips() && picked().some((it) => cleaned()?.get(it.file)?.small)}>
+          <label class="ui-tick">
+            <input type="checkbox" checked={shrinks()} onChange={(event) => setShrinks(event.target.checked)} />
+            {t("Reduce photos to screen size")}
           </label>
         </Show>
         <Show when={unchanged().length}>

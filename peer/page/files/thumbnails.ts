@@ -1,4 +1,4 @@
-// Makes the thumbnails that travel in an offer, and loads pictures from others within a bound.
+// Makes thumbnails and screen-sized photos, and loads pictures from others within a bound.
 
 import type { Thumbnail } from "../api";
 
@@ -18,16 +18,35 @@ const ATTEMPTS = [
   [64, 0.4],
 ];
 
+const SCREEN_SIDE = 2_560;
+const SCREEN_QUALITY = 0.82;
+const SCREEN_BYTES_MIN = 1 << 20;
+
+function toJpeg(picture: ImageBitmap, side: number, quality: number): Promise<Blob> {
+  const scale = Math.min(1, side / Math.max(picture.width, picture.height));
+  const [width, height] = [picture.width, picture.height].map((it) => Math.max(1, Math.round(it * scale)));
+  const canvas = new OffscreenCanvas(width, height);
+  const context = canvas.getContext("2d")!;
+  // JPEG has no transparency.
+  Object.assign(context, { fillStyle: "white", imageSmoothingQuality: "high" }).fillRect(0, 0, width, height);
+  context.drawImage(picture, 0, 0, width, height);
+  return canvas.convertToBlob({ type: "image/jpeg", quality });
+}
+
+/** Returns a large JPEG photo at the size of a screen, upright and without metadata, unless that saves little. */
+export async function screenSized(file: File): Promise<File | undefined> {
+  if (file.size < SCREEN_BYTES_MIN || !/\.jpe?g$/i.test(file.name)) return;
+  const picture = await createImageBitmap(file);
+  // A panorama keeps as many pixels as other photos.
+  const [short, long] = [picture.width, picture.height].sort((one, other) => one - other);
+  const side = SCREEN_SIDE * Math.max(1, Math.sqrt(long / short / 2));
+  const jpeg = await toJpeg(picture, side, SCREEN_QUALITY).finally(() => picture.close());
+  return long > side && jpeg.size < file.size * 0.75 ? new File([jpeg], file.name, { type: jpeg.type }) : undefined;
+}
+
 async function shrink(picture: ImageBitmap, bytesMax: number): Promise<string | undefined> {
   for (const [side, quality] of ATTEMPTS) {
-    const scale = Math.min(1, side / Math.max(picture.width, picture.height));
-    const [width, height] = [picture.width, picture.height].map((it) => Math.max(1, Math.round(it * scale)));
-    const canvas = new OffscreenCanvas(width, height);
-    const context = canvas.getContext("2d")!;
-    // JPEG has no transparency.
-    Object.assign(context, { fillStyle: "white", imageSmoothingQuality: "high" }).fillRect(0, 0, width, height);
-    context.drawImage(picture, 0, 0, width, height);
-    const jpeg = await canvas.convertToBlob({ type: "image/jpeg", quality });
+    const jpeg = await toJpeg(picture, side, quality);
     if (jpeg.size <= bytesMax) return btoa(String.fromCharCode(...new Uint8Array(await jpeg.arrayBuffer())));
   }
 }
