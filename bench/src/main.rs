@@ -13,6 +13,7 @@
 //!   large-tables  time and memory of statements that change millions of rows; --against PostgreSQL
 //!   analytics  CPU time of TPC-H, scans and bulk loads, beside PostgreSQL, which it starts itself
 //!   commands   latency of a device's commands while it hashes an offer or relays a download
+//!   history    start, idle CPU and memory of a device with five years of messages, and a new device's wait
 //!   detours    delay of a message between devices that cannot link, through a member and through the mailbox
 //!   relay      a file through the node's relay, beside coturn
 //!   churn      thirty devices chat for ten minutes while some are killed and others start
@@ -31,6 +32,7 @@ mod detours;
 mod devices;
 mod engine;
 mod failover;
+mod history;
 mod idle;
 mod large_pool;
 mod large_tables;
@@ -118,6 +120,8 @@ enum Command {
     Churn(churn::Settings),
     /// Measure how quickly a device answers while it hashes a large offer, and while it relays a download
     Commands(commands::Settings),
+    /// Measure what five years of messages and attachments cost a device, beside a tenth of them
+    History(history::Settings),
     /// Measure how long a message takes between two devices that cannot link: through a member, and through the mailbox
     Detours {
         /// How many messages take each way
@@ -222,6 +226,7 @@ fn run(cli: &Cli) -> Result<()> {
         }
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
         Command::Commands(settings) => commands::run(&root, settings, &mut report)?,
+        Command::History(settings) => history::run(&root, settings, &mut report)?,
         Command::Relay(settings) => relay::run(&root, settings, &mut report)?,
         Command::Detours { rounds } => detours::run(&root, *rounds, &mut report)?,
         Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
