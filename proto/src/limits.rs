@@ -138,6 +138,18 @@ pub const MAILBOX_CHAINS_PER_CALL_MAX: usize = 4 * MAILBOX_DEVICES_MAX;
 pub const MAILBOX_ENTRIES_PER_CALL_MAX: usize = 128;
 /// The maximum number of epoch keys that a mailbox holds for one device, and that one call names.
 pub const MAILBOX_KEYS_MAX: usize = 128;
+/// The maximum size of an offer whose files the mailbox holds.
+#[doc(hidden)]
+pub const PARCEL_OFFER_BYTES_MAX: u64 = 100 * 1024 * 1024;
+/// The maximum bytes of one account's parcels in all its pools. It also gets at most a quarter of the operator's limit.
+#[doc(hidden)]
+pub const PARCEL_BYTES_PER_ACCOUNT_MAX: u64 = 2 * 1024 * 1024 * 1024;
+/// The default for the operator's limit on the bytes in all parcels of a cluster.
+#[doc(hidden)]
+pub const PARCELS_BYTES_DEFAULT: u64 = 8 * 1024 * 1024 * 1024;
+/// The maximum number of parcels in a pool. One account may create half of them.
+#[doc(hidden)]
+pub const PARCELS_PER_POOL_MAX: usize = 2_048;
 /// The maximum number of a mailbox's entries that are examined for an unread count.
 pub const UNREAD_COUNTED_MAX: usize = 200;
 /// The maximum number of a device's Web Push subscriptions. A further one replaces the oldest.

@@ -36,6 +36,8 @@ pub mod entry;
 mod ledger;
 pub mod live;
 mod log;
+#[doc(hidden)]
+pub mod mentions;
 mod network;
 mod peer;
 pub mod roster;
@@ -56,6 +58,8 @@ pub use api::delivery::{Delivery, DeliveryState};
 pub use api::event::{Event, MailboxNotice, Warning};
 pub use api::input::{BoardCommand, Command, CommandId, Input, LiveCommand, TransferCommand, WhisperContent};
 pub use api::output::{Output, Refusal, Reply};
+#[doc(hidden)]
+pub use api::parcels::{MailedState, ParcelCall, ParcelReply};
 pub use api::range_job::RangeJob;
 pub use api::stored_messages::{
     Notice, NoticeReason, Quota, SavedMessage, StoredMessageCall, StoredMessageCommand, StoredMessageError,

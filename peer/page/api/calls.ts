@@ -63,6 +63,8 @@ interface Replies extends Record<WithoutResult, void> {
 
   timeline: Answer<"timeline">;
   read_position: Answer<"read_position">;
+  request_files: Answer<"request_files">;
+  mailbox_uploads: Answer<"mailbox_uploads">;
   ended_offers: Answer<"ended_offers">;
   former_devices: Answer<"former_devices">;
 
@@ -89,6 +91,7 @@ interface Replies extends Record<WithoutResult, void> {
   words: Rust.SafetyNumbers;
   settings: Rust.Settings;
   set_mailbox: Rust.Settings;
+  set_mailbox_files: Rust.Settings;
   set_relay: Rust.Settings;
   unread: Rust.UnreadCounts[];
   push_key: string;

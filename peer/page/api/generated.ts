@@ -35,7 +35,9 @@ export type Answer =
   | { "timeline": Array<TimelineItem> }
   | { "read_position": ReadPosition | null }
   | { "former_devices": { [key in string]: string } }
-  | { "ended_offers": Array<string> };
+  | { "ended_offers": Array<string> }
+  | { "request_files": boolean }
+  | { "mailbox_uploads": MailboxUploads };
 
 export type ApiError = { code: ErrorCode, message: string, cause?: string | null, remedy?: Remedy | null };
 
@@ -60,7 +62,7 @@ export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview
 
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
-export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView };
+export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView, mailbox_files?: MailboxFiles };
 
 export type ControlLine = { "kind": "abort", id: number };
 
@@ -173,6 +175,17 @@ export type LiveRequest =
 
 export type LiveView = { speaker: DeviceView, title: string, sound: boolean, pictures: boolean, since_ms: number, frames: number, lost_frames: number, stream_bytes: number, sent_bytes: number };
 
+export type MailboxFiles =
+  | "uploading"
+  | "held"
+  | "too_large"
+  | "unreadable"
+  | "full"
+  | "cluster_full"
+  | "no_store";
+
+export type MailboxUploads = { uploading: number, sent_parts: number, problem: MailboxFiles | null };
+
 export type MapView = { devices: Array<MappedDevice>, links: Array<[number, number]>, own: Array<OwnLink> };
 
 export type MappedDevice = { place: PlaceView | null, device_id: string, device: string, author: string, this_device: boolean };
@@ -225,7 +238,7 @@ export type Obstacle =
   | "relay_refused"
   | "no_path";
 
-export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView };
+export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView, mailbox_files?: MailboxFiles };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 
@@ -288,6 +301,7 @@ export type PoolsRequest =
   | { "kind": "verify", pool: string, account: string, key: string }
   | { "kind": "settings", pool: string, change?: SettingsChange }
   | { "kind": "set_mailbox", pool: string, on: boolean }
+  | { "kind": "set_mailbox_files", pool: string, on: boolean }
   | { "kind": "set_relay", pool: string, on: boolean }
   | { "kind": "unread" }
   | { "kind": "push_key" }
@@ -320,7 +334,9 @@ export type Query =
   | { "kind": "timeline", start: TimelineStart, limit: number, only_offers?: boolean }
   | { "kind": "read_position", with?: string | null }
   | { "kind": "former_devices" }
-  | { "kind": "ended_offers", offers: Array<string> };
+  | { "kind": "ended_offers", offers: Array<string> }
+  | { "kind": "request_files", offers: Array<string> }
+  | { "kind": "mailbox_uploads" };
 
 export type QuotaView = { messages: number, messages_max: number, bytes: number, bytes_max: number };
 
@@ -543,7 +559,7 @@ export type ServerValue =
   | Array<UnreadCounts>
   | string;
 
-export type Settings = { relay: boolean, inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
+export type Settings = { relay: boolean, mailbox_files: boolean, inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
 
 export type SettingsChange = { inviters?: AllowedRoles, announcers?: AllowedRoles, guests?: boolean, history?: HistoryAccess, keep_seconds?: number | null };
 

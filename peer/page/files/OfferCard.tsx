@@ -7,6 +7,7 @@ import { Icon } from "../ui/Icon";
 import { Contents } from "./Contents";
 import { Download } from "./Download";
 import { Lifetime } from "./Lifetime";
+import { MailboxState } from "./MailboxState";
 import { isVoiceNote, playableType } from "./media";
 import { ICONS, Name, keepFocus, plain } from "./parts";
 import { Player } from "./Player";
@@ -131,6 +132,9 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
       </Show>
       <Show when={offer().this_device && !isGone() && transfers.upload(offer().id)}>
         {(upload) => <Receivers of={upload()} />}
+      </Show>
+      <Show when={offer().this_device && !isGone()}>
+        <MailboxState of={offer().mailbox_files} />
       </Show>
       <Switch>
         <Match when={(!props.listed || props.withDownload) && download()} keyed>

@@ -81,13 +81,18 @@ export function createPreviews(transfers: Transfers) {
   // The program has a mirror for this, and its commands would find each download taken.
   if (home().tab) {
     const tried = new Set<string>();
-    pool.on("linked", () => tried.clear());
-    const isMissing = (offer: OfferView): boolean =>
-      enabled() &&
-      offer.seeders > 0 &&
-      offer.at_ms > clearedMs() &&
-      !transfers.isHere(offer) &&
-      !transfers.download(offer.id);
+    for (const name of ["linked", "cluster"] as const) pool.on(name, () => tried.clear());
+    const isLacked = (offer: OfferView): boolean =>
+      enabled() && offer.at_ms > clearedMs() && !transfers.isHere(offer) && !transfers.download(offer.id);
+    const isMissing = (offer: OfferView): boolean => offer.seeders > 0 && isLacked(offer);
+    // A holder leaves these in the mailbox at its next visit, if the pool allows that.
+    createEffect(() => {
+      let room = transfers.loaded() ? budget() - used() : 0;
+      const away = transfers.offers().filter((it) => isSmallMedia(it) && isLacked(it) && transfers.isOutOfReach(it));
+      const offers = away.flatMap((it) => ((room -= charge(it.bytes)) < 0 ? [] : [it.id])).slice(0, IDS_PER_QUERY);
+      for (const id of offers) tried.delete(id);
+      if (offers.length) device.ask("request_files", { offers }).catch(() => {});
+    });
     const missing = createMemo(() => {
       // Requested and accepted downloads go first.
       const isFree = transfers.loaded() && transfers.downloads().every((it) => it.state !== "running");

@@ -108,8 +108,9 @@ export function createNotifier(pool: Accessor<Pool | undefined>, isTalking: Acce
       if (it.at_ms < openedAt || seenOffers.has(it.id)) return;
       if (seenOffers.size >= UNREAD_MAX) seenOffers.delete(seenOffers.values().next().value!);
       seenOffers.add(it.id);
-      const kind = it.mentions_me ? "mention" : "file";
-      add(it.id, it, it.whispered_to === null ? kind : "whisper", it.caption || it.name, !it.caption);
+      // Its notice has the id of the message.
+      if (it.mentions_me && it.whispered_to === null) return add(it.message, it, "message", it.caption);
+      add(it.id, it, it.whispered_to === null ? "file" : "whisper", it.caption || it.name, !it.caption);
     });
     open.on("edited", ({ id, text }) => {
       const known = unread.get(id);

@@ -36,7 +36,9 @@ export const isRelayed = (status: StatusView, device: string): boolean =>
 
 function outlook({ through, by_mailbox }: UnreachableDevice) {
   if (through) return t("Messages go through {name}.", { name: through.author });
-  return by_mailbox ? t("Messages go through the mailbox, but files do not.") : t("Messages and files may not arrive.");
+  return by_mailbox
+    ? t("Messages go through the mailbox, and files only if it holds files.")
+    : t("Messages and files may not arrive.");
 }
 
 export function explain(device: UnreachableDevice): { who: string; why: string; remedy: string } {

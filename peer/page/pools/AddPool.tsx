@@ -15,10 +15,11 @@ type Props = { onPool(pool: KnownPool): unknown };
 
 export function AddPool(props: Props) {
   const { device, home, attempt } = useApp();
-  async function create({ name, mailbox }: Entered) {
+  async function create({ name, mailbox, files }: Entered) {
     const pool = await device.ask("create_pool", { name: name.trim() });
     // The pool exists either way, and its settings offer the mailbox again.
     if (mailbox) await attempt(device.ask("set_mailbox", { pool: pool.pool_id, on: true }));
+    if (files) await attempt(device.ask("set_mailbox_files", { pool: pool.pool_id, on: true }));
     await props.onPool(pool);
   }
   return (
@@ -33,6 +34,7 @@ export function AddPool(props: Props) {
             placeholder={t("Family, Band, Summer trip…")}
           />
           <Tick name="mailbox">{t("Let the server hold messages, encrypted, for members who are offline")}</Tick>
+          <Tick name="files">{t("Let it hold photos and files too")}</Tick>
         </Form>
         <p class="shell-or muted small">{t("or")}</p>
       </Show>

@@ -41,6 +41,11 @@ const choices = (now: Rules): { name: keyof Rules; label: string; among: Record<
     among: { false: t("Off: the server holds no messages"), true: t("On: encrypted on the server") },
   },
   {
+    name: "mailbox_files",
+    label: t("Photos and files for members who are offline"),
+    among: { false: t("Off: the server holds no files"), true: t("On: up to 100 MB each, encrypted on the server") },
+  },
+  {
     name: "relay",
     label: t("Relay servers"),
     among: { true: t("Allowed where no direct path works"), false: t("Refused: some devices may not connect") },
@@ -52,7 +57,7 @@ export function Settings() {
   const [pool, rank] = [usePool(), useRank()];
   const [rules, { refetch, mutate }] = createResource(() => device.ask("settings", { pool: pool.id }));
 
-  async function save(before: Rules, { mailbox, relay, ...entered }: Entered) {
+  async function save(before: Rules, { mailbox, mailbox_files, relay, ...entered }: Entered) {
     const wanted = {
       ...entered,
       guests: entered.guests === "true",
@@ -77,6 +82,12 @@ export function Settings() {
     if (on !== before.mailbox) {
       if (!on && !(await confirm(t("The server will delete the messages that it holds."), t("Turn it off")))) return;
       await device.ask("set_mailbox", { pool: pool.id, on });
+    }
+    // Switching the mailbox off has decided for its files too.
+    if (mailbox_files !== String(before.mailbox_files) && (on || !before.mailbox)) {
+      const question = t("The server will delete the files that it holds.");
+      if (before.mailbox_files && !(await confirm(question, t("Turn it off")))) return;
+      await device.ask("set_mailbox_files", { pool: pool.id, on: !before.mailbox_files });
     }
     if (relay !== String(before.relay)) await device.ask("set_relay", { pool: pool.id, on: !before.relay });
     mutate(await device.ask("settings", { pool: pool.id, change }));

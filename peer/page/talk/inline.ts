@@ -39,7 +39,7 @@ const CODE_AT = new RegExp(CODE.source, "y");
 const LINK_AT = /\[([^[\]\n\u202e]+)\]\(((?:[^\s()\p{C}]|\([^\s()\p{C}]*\))+)\)/uy;
 const SHORTCODES_AT = /(?::(?!\d+:)[\w+-]+:)+/y;
 const URL_AT = /(?:https?:\/\/|www\.(?=[\p{L}\p{N}]))(?:[^\s<>"`|\p{C}]|\|(?!\|))+/iuy;
-// The rules for mentions are those of peer/device/src/pool/mentions.rs.
+// The rules for mentions are those of peer/core/src/mentions.rs.
 const SPACED_LETTER = String.raw`(?![${UNSPACED_SCRIPTS}])[\p{L}\p{N}]`;
 const SIGN_AT = new RegExp(`(?<!${SPACED_LETTER})[@＠]`, "uy");
 const NAME_GOES_ON = new RegExp(`^[._-]*${SPACED_LETTER}`, "u");

@@ -12,12 +12,14 @@ use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::signals::Signals;
 use super::{Context, print};
-use crate::api::queries::{Answer, Query, TimelineItem, TimelineStart};
+use crate::api::queries::{Answer, MailboxUploads, Query, TimelineItem, TimelineStart};
 use crate::api::{ApiError, DeliveryState, DeliveryView, MessageView, Reply, Request};
 use crate::home::HomeFolder;
 
 /// How long to wait for a linked device's receipt before calling a message undelivered.
 const RECEIPT_WAIT: Duration = Duration::from_millis(1_500);
+/// How long to wait for files that make no progress into the mailbox.
+const UPLOAD_STALL_WAIT: Duration = Duration::from_secs(20);
 /// How long to wait for the mailbox to take a message.
 const MAILBOX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -179,6 +181,40 @@ pub(super) async fn wait_for_mailbox(home: &HomeFolder) {
     }
 }
 
+async fn mailbox_uploads(home: &HomeFolder) -> MailboxUploads {
+    let answer = async { LocalClient::try_connect(home).await.ok()??.query(&Query::MailboxUploads).await.ok() };
+    if let Some(Answer::MailboxUploads(uploads)) = answer.await { uploads } else { MailboxUploads::default() }
+}
+
+/// Waits while this device's files make progress into the mailbox.
+async fn finish_uploads(context: &Context) {
+    let (mut last, mut moved_at) = (mailbox_uploads(&context.home).await, Instant::now());
+    if last.uploading > 0 && !context.json {
+        note!("Leaving files in the mailbox first.");
+    }
+    let is_connected =
+        async || matches!(ask(&context.home, Request::Status).await, Some(Reply::Status(it)) if it.cluster_connected);
+    // What others have asked for shows only as a busy mailbox.
+    while (last.uploading > 0 || is_mailbox_busy(&context.home).await)
+        && (moved_at.elapsed() < MAILBOX_WAIT
+            || (last.uploading > 0 && moved_at.elapsed() < UPLOAD_STALL_WAIT && is_connected().await))
+    {
+        sleep(POLL_INTERVAL).await;
+        if std::mem::replace(&mut last, mailbox_uploads(&context.home).await) != last {
+            moved_at = Instant::now();
+        }
+    }
+}
+
+async fn warn_of_unmailed_files(home: &HomeFolder) {
+    let state = match mailbox_uploads(home).await {
+        MailboxUploads { problem: Some(problem), .. } => problem.to_string(),
+        MailboxUploads { uploading: 1.., .. } => "not in the mailbox yet".into(),
+        _ => return,
+    };
+    note!("Warning: some files that you sent are {state}. See: rockpool offers");
+}
+
 /// Says so if a message that was just written has no linked device or mailbox to go to.
 pub(super) async fn note_if_alone(context: &Context) {
     if !context.json && !has_links(&context.home).await && undelivered_after_wait(&context.home).await > 0 {
@@ -188,7 +224,11 @@ pub(super) async fn note_if_alone(context: &Context) {
 
 /// Asks before closing a pool with undelivered messages, and returns their number. A script is only told.
 pub(super) async fn confirm_leaving(context: &Context, yes: bool) -> Result<usize, ApiError> {
+    if !yes {
+        finish_uploads(context).await;
+    }
     let count = undelivered_after_wait(&context.home).await;
+    warn_of_unmailed_files(&context.home).await;
     if count > 0 && !context.json {
         match !yes && std::io::stdin().is_terminal() {
             true => confirm(context, &format!("{}. Close the pool anyway?", leaving_text(count)), false)?,
@@ -204,10 +244,16 @@ pub(super) async fn warn_of_leaving(context: &Context) {
         0 => {}
         count => note!("Warning: {}", leaving_text(count)),
     }
+    warn_of_unmailed_files(&context.home).await;
 }
 
 /// Keeps the pool open after the user has left the chat, until its messages are delivered or a signal arrives.
 pub(super) async fn wait_for_delivery(context: &Context, signals: &mut Signals) {
+    tokio::select! {
+        () = finish_uploads(context) => {}
+        () = signals.next() => {}
+    }
+    warn_of_unmailed_files(&context.home).await;
     let count = undelivered_after_wait(&context.home).await;
     if count == 0 {
         return;

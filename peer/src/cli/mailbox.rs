@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::known_pools::id_bytes;
 use super::{Context, print};
-use crate::api::ApiError;
+use crate::api::{ApiError, ErrorCode};
 use crate::client::Cluster;
 use crate::home::KnownPool;
 
@@ -17,6 +17,20 @@ pub(super) fn describe(on: bool) -> &'static str {
     }
 }
 
+pub(super) fn describe_files(on: bool) -> &'static str {
+    match on {
+        true => "on. The mailbox holds offers up to 100 MiB, encrypted. The cluster sees their sizes and recipients.",
+        false => "off. Files reach a device only while another that has them is online.",
+    }
+}
+
+pub(super) fn check_flags(mailbox: Option<bool>, files: Option<bool>) -> Result<(), ApiError> {
+    match (mailbox, files) {
+        (Some(false), Some(true)) => Err(ApiError::new(ErrorCode::Invalid, "--mailbox-files on needs the mailbox on")),
+        _ => Ok(()),
+    }
+}
+
 /// Switches a new pool's mailbox on if `wanted` says so, and without it tells the user how to. It does not prompt, since
 /// scripts create pools from terminals too.
 pub(super) async fn offer(
@@ -24,13 +38,22 @@ pub(super) async fn offer(
     cluster: &Cluster,
     pool: &KnownPool,
     wanted: Option<bool>,
+    files: Option<bool>,
 ) -> Result<(), ApiError> {
     let command = format!("rockpool pool settings {:.12} --mailbox on", pool.pool_id);
+    let wanted = wanted.or(files.filter(|on| *on));
     match wanted {
         Some(true) => mailbox::switch(cluster, PoolId(id_bytes(pool)?), true)
             .await
             .inspect_err(|_| note!("The pool was created, but its mailbox is off. Try: {command}"))?,
         None if !context.json => note!("To let the cluster hold messages, encrypted, for offline members: {command}"),
+        _ => {}
+    }
+    match files {
+        Some(true) => mailbox::switch_files(cluster, PoolId(id_bytes(pool)?), true)
+            .await
+            .inspect_err(|_| note!("The pool was created, but its mailbox holds no files."))?,
+        None if !context.json && wanted != Some(false) => note!("For files too: {command} --mailbox-files on"),
         _ => {}
     }
     Ok(())

@@ -31,6 +31,9 @@ pub(super) enum PoolCommand {
         /// Whether the cluster holds messages, encrypted, for devices that are offline [default: off]
         #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
         mailbox: Option<bool>,
+        /// Whether it also holds the files of offers up to 100 MiB; "on" switches the mailbox on too [default: off]
+        #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+        mailbox_files: Option<bool>,
     },
     /// List your pools, with what waits unread in each
     ///
@@ -232,9 +235,10 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
     context.home.check_device_key()?;
     match command {
         PoolCommand::Erase { .. } | PoolCommand::Join { .. } => unreachable!("these work without a configured cluster"),
-        PoolCommand::Create { name, mailbox: wanted } => {
+        PoolCommand::Create { name, mailbox: wanted, mailbox_files } => {
+            mailbox::check_flags(wanted, mailbox_files)?;
             let pool = pools::remember(&context.home, &cluster.create_pool(&name).await?, &print::warn);
-            mailbox::offer(context, &cluster, &pool, wanted).await?;
+            mailbox::offer(context, &cluster, &pool, wanted, mailbox_files).await?;
             context.print(&pool, |pool| say!("Created {} ({})", print::sanitize_line(&pool.name), pool.pool_id));
         }
         PoolCommand::Ls { .. } => {

@@ -42,10 +42,13 @@ pub(super) struct SettingsArgs {
     /// Whether the cluster holds messages, encrypted, for devices that are offline; "off" deletes what it holds
     #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     mailbox: Option<bool>,
+    /// Whether the mailbox also holds the files of offers up to 100 MiB; "on" switches the mailbox on too
+    #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    mailbox_files: Option<bool>,
     /// Whether links may use relay servers; with "off", devices that have no direct path get no link
     #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     relay: Option<bool>,
-    /// Do not ask for confirmation when a shorter --keep or --mailbox off deletes messages
+    /// Do not ask for confirmation when a change deletes messages or files
     #[arg(long, short)]
     yes: bool,
 }
@@ -63,13 +66,14 @@ fn cli_value_name(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
 
-pub(super) fn print_settings(AllSettings { basic: settings, relay }: &AllSettings) {
+pub(super) fn print_settings(AllSettings { basic: settings, relay, mailbox_files }: &AllSettings) {
     say!("invite    {}", cli_value_name(settings.inviters));
     say!("announce  {}", cli_value_name(settings.announcers));
     say!("guests    {}", if settings.guests { "yes" } else { "no" });
     say!("history   {}. {}", cli_value_name(settings.history), describe_history_access(settings.history.into()));
     say!("kept      {}", RetentionPeriod(settings.keep_seconds));
     say!("mailbox   {}", super::mailbox::describe(settings.mailbox));
+    say!("files     {}", super::mailbox::describe_files(*mailbox_files));
     match relay {
         true => say!("relay     on. Devices without a direct path may link through a relay server, encrypted."),
         false => say!("relay     off. No link goes through a server."),
@@ -77,7 +81,8 @@ pub(super) fn print_settings(AllSettings { basic: settings, relay }: &AllSetting
 }
 
 pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs) -> Result<(), ApiError> {
-    let SettingsArgs { pool, inviters, announcers, guests, history, keep, mailbox, relay, yes } = args;
+    let SettingsArgs { pool, inviters, announcers, guests, history, keep, mailbox, mailbox_files, relay, yes } = args;
+    super::mailbox::check_flags(mailbox, mailbox_files)?;
     let known = find_pool(cluster, &pool).await?;
     let id = PoolId(id_bytes(&known)?);
     if let Some(keep @ RetentionPeriod(Some(seconds))) = keep
@@ -93,15 +98,25 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs
     // Scripts that were written for earlier releases pass no --yes.
     if mailbox == Some(false) && Settings::of(cluster, id).await?.mailbox {
         note!(
-            "Switching the mailbox off deletes the messages that wait in it. They then arrive only from a device that has them."
+            "Switching the mailbox off deletes the messages that wait in it, and any files. They then arrive only from a device that has them."
         );
         confirm(context, "Switch it off?", yes || context.json || !std::io::stdin().is_terminal())?;
+    }
+    if mailbox_files == Some(false) && mailbox != Some(false) && AllSettings::of(cluster, id).await?.mailbox_files {
+        confirm(
+            context,
+            "Delete the files that wait in the mailbox? They then arrive only from a device that has them.",
+            yes,
+        )?;
     }
     SettingsChange { inviters, announcers, guests, history, keep_seconds: keep.map(|keep| keep.0) }
         .make(cluster, id)
         .await?;
     if let Some(on) = mailbox {
         rockpool_device::operations::mailbox::switch(cluster, id, on).await?;
+    }
+    if let Some(on) = mailbox_files {
+        rockpool_device::operations::mailbox::switch_files(cluster, id, on).await?;
     }
     if let Some(allowed) = relay {
         relay::switch(cluster, id, allowed).await?;

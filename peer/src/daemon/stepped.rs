@@ -71,7 +71,7 @@ impl SteppedDaemon {
         self.daemon.on_call(call);
     }
 
-    pub fn query(&self, query: &Query) -> Result<Answer, ApiError> {
+    pub fn query(&mut self, query: &Query) -> Result<Answer, ApiError> {
         self.daemon.open.query(query)
     }
 

@@ -157,6 +157,8 @@ pub enum Action {
 pub(crate) const MAILBOX_SETTING: InviteId = InviteId(*b"setting: mailbox");
 /// The same for the relay setting.
 pub(crate) const RELAY_SETTING: InviteId = InviteId(*b"setting: relay  ");
+/// The same for files in the mailbox.
+pub(crate) const FILES_SETTING: InviteId = InviteId(*b"setting: files  ");
 
 impl Action {
     /// Returns the action that switches the pool's mailbox on or off. It has an effect only if an owner commits it.
@@ -170,6 +172,24 @@ impl Action {
     /// Returns the value that the action sets, if it was made by [`Action::set_mailbox`].
     pub fn mailbox_setting(&self) -> Option<bool> {
         [false, true].into_iter().find(|on| *self == Action::set_mailbox(*on))
+    }
+
+    /// Returns the action that decides whether the mailbox holds files, encoded like [`Action::set_mailbox`].
+    #[doc(hidden)]
+    pub fn set_mailbox_files(on: bool) -> Action {
+        Action::Invite { id: FILES_SETTING, key: [u8::from(on); 32], uses: 0, expires_at_ms: 0 }
+    }
+
+    /// Returns the value that the action sets, if it was made by [`Action::set_mailbox_files`].
+    #[doc(hidden)]
+    pub fn mailbox_files_setting(&self) -> Option<bool> {
+        [false, true].into_iter().find(|on| *self == Action::set_mailbox_files(*on))
+    }
+
+    /// Returns the value that the action sets, if it changes any of the settings that are encoded as invites.
+    #[doc(hidden)]
+    pub fn setting(&self) -> Option<bool> {
+        self.mailbox_setting().or(self.mailbox_files_setting()).or(self.relay_setting())
     }
 
     /// Returns the action that allows or refuses relay servers, encoded like [`Action::set_mailbox`].

@@ -124,6 +124,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
             "FILTER" => "log filter",
             "PERCENT" => "percentage",
             "COUNT" => "positive integer",
+            "PLACE" => "folder or URL",
             "SIZE" => "size with unit",
             "DURATION" => "duration with unit",
             "WHO" | "LEVEL" => "keyword",

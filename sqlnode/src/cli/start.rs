@@ -79,7 +79,7 @@ async fn serve(start: StartConfig, flags: Flags, join: JoinFolders) -> Result<()
     };
     let starting = async {
         let released = join.add_join_settings(config.released.clone()).await?;
-        Node::start_with(NodeConfig { released, access: config.access.clone() }).await
+        Node::start_with(NodeConfig { released, ..config.clone() }).await
     };
     let node = tokio::select! {
         started = starting => started?,

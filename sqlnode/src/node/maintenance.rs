@@ -21,7 +21,7 @@ use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::meta::background_migrations;
 use rockpool_metadata::meta::guests;
 use rockpool_metadata::meta::sweep::sweep;
-use rockpool_metadata::services::Services;
+use rockpool_metadata::services::{Services, reconcile_parts};
 use rockpool_runtime::{Engine, GroupStatus, NodeId, Role};
 use tokio::time::{Instant, sleep_until};
 
@@ -36,6 +36,8 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(3);
 const NO_MAJORITY_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// Interval between sweeps for expired rows.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Interval between comparisons of the parcels' records with their store.
+const PART_SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 /// Interval between removals of expired guests, which bounds how long one stays listed in a pool.
 const GUEST_EXPIRY_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -97,6 +99,7 @@ async fn maintain_services(context: &NodeContext, are_open: bool) -> Result<Infa
 pub(super) async fn maintain_tables(context: &NodeContext) -> Infallible {
     tokio::select! {
         never = sweep_forever(context) => never,
+        never = reconcile_parts_forever(context) => never,
         never = expire_guests_forever(context) => never,
         never = background_migrations::run_then_idle(&context.database) => never,
     }
@@ -108,6 +111,15 @@ async fn expire_guests_forever(context: &NodeContext) -> Infallible {
         if let Err(error) = guests::remove_expired(&context.database).await {
             tracing::debug!(%error, "expired guests are still listed in their pools; it is tried again");
         }
+    }
+}
+
+async fn reconcile_parts_forever(context: &NodeContext) -> Infallible {
+    loop {
+        if let Err(error) = reconcile_parts(&context.database, &*context.parcel_parts).await {
+            tracing::warn!(error, "the check of the store for the mailboxes' files has found a problem");
+        }
+        tokio::time::sleep(PART_SWEEP_INTERVAL).await;
     }
 }
 
@@ -272,6 +284,7 @@ pub(super) async fn open_services(context: &NodeContext) -> Result<(), StartErro
         context.reach.relay.get_or_init(|| relay);
     }
     let services = services.with_mailbox_limit(context.mailbox_disk).with_sign_up_setting(setting);
+    let services = services.with_part_store(context.parcel_parts.clone(), context.mailbox_files_disk);
     let routes = services.with_passwordless(context.passwordless.clone()).with_push(context.push.clone()).routes();
     context.late.put(with_instrumentation(routes, Arc::clone(&context.metrics)));
     Ok(())

@@ -43,7 +43,7 @@ use rockpool_admin::feed::FeedService;
 use rockpool_admin::hosting::{HostingService, Reach};
 use rockpool_admin::operations::OperationsService;
 use rockpool_admin::rotation::{NodeCredentials, RotationService, follow_rotations, link_tls_options};
-use rockpool_backup::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups};
+use rockpool_backup::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups, ParcelParts};
 use rockpool_cluster::admission::DescriptorBudget;
 use rockpool_cluster::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
 use rockpool_cluster::config::{Config, NodeConfig, WebUrl, join_port};
@@ -143,6 +143,8 @@ struct NodeContext {
     root_password: Arc<RootPassword>,
     passwordless: PasswordlessSettings,
     mailbox_disk: u64,
+    mailbox_files_disk: u64,
+    parcel_parts: Arc<ParcelParts>,
     push: PushSettings,
     reach: Arc<Reach>,
     relay: Option<RelaySettings>,
@@ -164,6 +166,7 @@ impl Node {
 
     #[doc(hidden)]
     pub async fn start_with(config: NodeConfig) -> Result<Node, StartError> {
+        let parcel_parts = config.mailbox_files_store.as_deref().map(ParcelParts::at).transpose()?;
         let data = config.data.clone();
         let checked = tokio::task::spawn_blocking(move || folder_check::check_folder(&data)).await;
         checked.map_err(|error| StartError::Store(error.to_string()))??;
@@ -260,6 +263,10 @@ impl Node {
             stopping: CancellationToken::new(),
             root_password,
             mailbox_disk: config.mailbox_disk,
+            mailbox_files_disk: config.mailbox_files_disk.unwrap_or(rockpool_proto::limits::PARCELS_BYTES_DEFAULT),
+            parcel_parts: Arc::new(
+                parcel_parts.unwrap_or_else(|| ParcelParts::in_data_folder(folder.path(), Arc::clone(&table))),
+            ),
             push: push_client::push_settings(&config.push_services, web_url.as_ref()),
             passwordless: PasswordlessSettings {
                 guest_stay: config.guest_stay,

@@ -70,6 +70,7 @@ pub(crate) enum Life {
     DeleteAccount,
     Suspend,
     Mailbox,
+    MailboxFiles,
     Relay,
     Retention,
 }
@@ -116,6 +117,7 @@ const ACTS: &[(Act, usize)] = &[
     (Act::Life(Life::DeleteAccount), 1),
     (Act::Life(Life::Suspend), 1),
     (Act::Life(Life::Mailbox), 2),
+    (Act::Life(Life::MailboxFiles), 3),
     (Act::Life(Life::Relay), 1),
     (Act::Life(Life::Retention), 1),
 ];
@@ -124,11 +126,12 @@ const ACTS: &[(Act, usize)] = &[
 const BASIC_ACTS: [Act; 3] = [Act::Talk(Talk::Say), Act::Life(Life::Visit), Act::Life(Life::DaysPass)];
 
 /// Features that share state. Most histories draw the acts of one group more often, in any order.
-const THEMES: [&str; 8] = [
+const THEMES: [&str; 9] = [
     "Whisper SendWhisper Reply Read Block ReplaceDevice LoseStore Mailbox",
     "ReplaceDevice Outage DaysPass Say BackUp",
     "DeleteAccount Suspend Outage DaysPass Say",
     "Leave Rejoin WrongClock Say",
+    "MailboxFiles Send SendWhisper Get Accept Close ReplaceDevice",
     "Resend Accept Replace",
     "Resend Mirror Block",
     "Send Resend Accept Mirror BackUp Restore LoseStore",

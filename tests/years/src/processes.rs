@@ -117,6 +117,9 @@ impl World for Processes {
             Change::Mailbox { by, on } => {
                 self.run(by, &["pool", "settings", POOL, "--mailbox", if on { "on" } else { "off" }])
             }
+            Change::MailboxFiles { by, on } => {
+                self.run(by, &["pool", "settings", POOL, "--yes", "--mailbox-files", if on { "on" } else { "off" }])
+            }
             Change::Retention { by, on } => self.run(
                 by,
                 &["pool", "settings", POOL, "--keep", &if on { format!("{KEEP_DAYS}d") } else { "forever".into() }],

@@ -46,6 +46,10 @@ pub(crate) enum Change {
         by: Device,
         on: bool,
     },
+    MailboxFiles {
+        by: Device,
+        on: bool,
+    },
     Relay {
         by: Device,
         on: bool,

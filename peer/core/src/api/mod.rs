@@ -6,5 +6,6 @@ pub(crate) mod event;
 pub(crate) mod input;
 pub(crate) mod outbox;
 pub(crate) mod output;
+pub(crate) mod parcels;
 pub(crate) mod range_job;
 pub(crate) mod stored_messages;

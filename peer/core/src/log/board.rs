@@ -160,7 +160,9 @@ impl MessageLog {
     /// Returns our erasures that a checkpoint at `counter` would delete, and that must be written again to stay in
     /// effect.
     pub(super) fn erasures_to_rewrite(&self, directory: &Directory, counter: u64) -> Vec<Body> {
-        let going = EntryRange { device: self.me, first: 0, last: counter.saturating_sub(1) };
+        let last = counter.saturating_sub(1);
+        let first = self.chains.get(&self.me).map_or(0, |chain| chain.first_retained_counter()).min(last);
+        let going = EntryRange { device: self.me, first, last };
         let spans = self
             .strokes
             .erasures

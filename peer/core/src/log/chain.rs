@@ -1,6 +1,7 @@
 //! The in-memory index of one device's hash chain: hashes and times, without bodies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 use rockpool_proto::limits::LOG_ENTRY_EXTRA_BYTES;
 
@@ -37,14 +38,15 @@ pub(super) struct Chain {
     pub(super) leaps: crate::entry::clock::LeapWatch,
     /// Entries up to this counter were deleted by their author's checkpoint.
     gone: u64,
-    /// The counter and `first_kept` of the newest checkpoint entry.
-    checkpoint: Option<(u64, u64)>,
+    /// The counter and `first_kept` of the checkpoint at which the chain starts, if any, and of each later one.
+    checkpoints: VecDeque<(u64, u64)>,
     /// The entry at index `n` has counter `gone + n + 1`.
     known: Vec<EntrySummary>,
     /// The counter of the last format-1 entry; 0 if there is none.
     legacy_format_end: u64,
-    /// The total bytes charged to the device's quota.
+    /// The total charge of the entries, and that of those before the newest checkpoint.
     bytes: u64,
+    archived_bytes: u64,
     /// The number of entries deleted by checkpoints since the indexes derived from them were last pruned.
     pub(super) forgotten: usize,
     early: BTreeMap<u64, StoredEntry>,
@@ -79,9 +81,9 @@ impl Chain {
         self.known.is_empty()
     }
 
-    /// Returns the counter of the entry that carries the newest checkpoint.
+    /// Returns the counter of the entry that carries the checkpoint at which the chain starts.
     pub(super) fn checkpoint_counter(&self) -> Option<u64> {
-        self.checkpoint.map(|(counter, _)| counter)
+        self.checkpoints.front().map(|(counter, _)| *counter)
     }
 
     /// Returns the counter of the last format-1 entry, or 0 if there is none.
@@ -129,8 +131,12 @@ impl Chain {
 
     /// Records that an entry's body was added or deleted, and updates its quota charge.
     pub(super) fn set_body_presence(&mut self, counter: u64, has_body: bool, bytes: u32) {
+        let is_archived = counter < self.first_retained_counter();
         let known = self.index_of_counter(counter).and_then(|position| self.known.get_mut(position));
         let Some(known) = known else { return };
+        if is_archived {
+            self.archived_bytes = self.archived_bytes - u64::from(known.bytes) + u64::from(bytes);
+        }
         known.has_body = has_body;
         self.bytes = self.bytes - u64::from(known.bytes) + u64::from(bytes);
         known.bytes = bytes;
@@ -144,7 +150,24 @@ impl Chain {
 
     /// Returns the bytes charged to the device's storage quota.
     pub(super) fn quota_bytes(&self) -> u64 {
+        self.bytes - self.archived_bytes
+    }
+
+    /// Like [`Chain::quota_bytes`], with the archive.
+    pub(super) fn stored_bytes(&self) -> u64 {
         self.bytes
+    }
+
+    fn bytes_in(&self, Range { start, end }: Range<u64>) -> u64 {
+        (start.max(self.gone + 1)..end)
+            .map_while(|counter| self.summary_at(counter))
+            .map(|it| u64::from(it.bytes))
+            .sum()
+    }
+
+    /// Returns the first counter at which the chain could start instead.
+    pub(super) fn next_start(&self) -> Option<u64> {
+        self.checkpoints.iter().map(|(_, first_kept)| *first_kept).find(|first_kept| *first_kept > self.gone + 1)
     }
 
     /// Returns the first counter to retain so that the retained entries cost at most `bytes`.
@@ -187,7 +210,9 @@ impl Chain {
         }
         let keeps_format_1 = entry.format == Format::FirstOfTwo && !self.is_empty();
         if entry.header.first_kept > self.first_retained_counter() && !keeps_format_1 {
-            self.checkpoint = Some((entry.id.counter, entry.header.first_kept));
+            self.archived_bytes += self.bytes_in(self.first_retained_counter()..entry.header.first_kept);
+            self.checkpoints.pop_back_if(|(_, first_kept)| *first_kept <= self.gone);
+            self.checkpoints.push_back((entry.id.counter, entry.header.first_kept));
         }
         for replaced in &entry.replaces {
             // An entry that claims to replace its own ancestor would make devices discard and fetch it for ever.
@@ -202,13 +227,15 @@ impl Chain {
 
     /// Returns the first counter that the newest checkpoint retains.
     pub(super) fn first_retained_counter(&self) -> u64 {
-        self.checkpoint.map_or(1, |(_, first_kept)| first_kept)
+        self.checkpoints.back().map_or(1, |(_, first_kept)| *first_kept)
     }
 
     /// Removes the entries before `counter`, and returns them with their counters.
     pub(super) fn truncate_before(&mut self, counter: u64) -> Vec<(u64, EntrySummary)> {
         let first = self.gone + 1;
         let Some(going) = counter.checked_sub(first) else { return Vec::new() };
+        self.archived_bytes -= self.bytes_in(first..counter.min(self.first_retained_counter()));
+        self.checkpoints.drain(..self.checkpoints.partition_point(|(_, first_kept)| *first_kept < counter));
         // A counter may exceed `usize`, especially on 32-bit targets.
         let going = usize::try_from(going).unwrap_or(usize::MAX).min(self.known.len());
         let going: Vec<_> = (first..).zip(self.known.drain(..going)).collect();
@@ -228,7 +255,8 @@ impl Chain {
         self.legacy_format_end = self.legacy_format_end.min(self.last_counter());
         self.early.retain(|counter, _| *counter <= last);
         self.replaced.retain(|_, by| *by < first);
-        self.checkpoint.take_if(|(counter, _)| *counter >= first);
+        self.checkpoints.retain(|(counter, _)| *counter < first);
+        self.archived_bytes = self.bytes_in(0..self.first_retained_counter());
         going
     }
 

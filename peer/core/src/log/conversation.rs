@@ -68,14 +68,14 @@ impl MessageLog {
     pub(crate) fn index_conversation(&mut self, directory: &Directory, entry: &StoredEntry) -> Option<Body> {
         let id = entry.id;
         self.chains.get(&id.device)?.summary_at(id.counter).filter(|known| known.has_body)?;
-        let (said, to) = match entry.body {
+        let ((said, to), key) = match entry.body {
             Body::Envelope(_) => {
                 self.conversation.keys.record_whisper(entry);
                 let (opened, has_slot) = self.open_whisper(directory, entry)?;
                 self.conversation.keys.record_use(self.me, entry, &opened, has_slot);
-                (*opened.whisper.said, Some(opened.whisper.to))
+                ((*opened.whisper.said, Some(opened.whisper.to)), Some(opened.key.key))
             }
-            _ => self.plaintext(directory, entry)?,
+            _ => (self.plaintext(directory, entry)?, None),
         };
         let (target, kind) = match &said {
             Body::Edit(edit) if self.resolve(entry, edit.target).is_some_and(|it| self.is_retracted(directory, it)) => {
@@ -88,7 +88,7 @@ impl MessageLog {
                 let mut whispers = WhisperInfo { to: to?, files: None };
                 if let Body::FileOffer(offer) = &said {
                     whispers.files = Some(offer.manifest_root);
-                    self.offers.insert(id, offer);
+                    self.index_offer(entry, offer, Some(&key?));
                 }
                 self.conversation.whispers.insert(id, whispers);
                 return Some(Body::Whisper(Whisper { to: whispers.to, said: Box::new(said) }));

@@ -59,7 +59,7 @@ impl MessageLog {
             {
                 match offer.preview.is_some() && self.is_past_retention(*id) {
                     true => self.drop_body(*id),
-                    false => self.offers.insert(*id, offer),
+                    false => self.index_offer(&entry, offer, None),
                 }
             }
         }

@@ -43,6 +43,7 @@ mod old_offers;
 mod own_chain;
 mod queries;
 mod quota;
+mod recent;
 mod references;
 mod renumbering;
 mod retention;
@@ -132,6 +133,9 @@ pub struct MessageLog {
     vouched: BTreeMap<DeviceId, BTreeMap<EntryId, LastEntry>>,
     late: late_entries::LateEntries,
     undo: undo::Undo,
+    recent: recent::RecentEntries,
+    /// Whether this log has only the recent entries of another.
+    pub(crate) is_excerpt: bool,
     old_offers: old_offers::OldOffers,
     references: references::References,
     offers: offer_index::OfferIndex,
@@ -160,7 +164,7 @@ pub struct MessageLog {
     /// Our own entries up to this counter are durable.
     own_durable: u64,
     pub(crate) quota: LogQuota,
-    /// The checkpoint to put in our next entry, which deletes entries before this counter; 0 if there is no new one.
+    /// The checkpoint to put in our next entry, which archives entries before this counter; 0 if there is no new one.
     keep_from: u64,
     displaced: DisplacedQueue,
     reused_ids: BTreeMap<EntryId, reused_ids::ReusedId>,
@@ -190,6 +194,8 @@ impl MessageLog {
             undo: undo::Undo::load(pool, &*view),
             old_offers: old_offers::OldOffers::load(&*view),
             references: references::References::default(),
+            recent: recent::RecentEntries::default(),
+            is_excerpt: false,
             sealed: BTreeMap::new(),
             voted_pins: BTreeSet::new(),
             retracted_by_vote: BTreeSet::new(),
@@ -268,8 +274,10 @@ impl MessageLog {
     /// Caches the offers whose bodies are stored separately: those with a preview, and those that arrived before their key.
     fn restore_offers(&mut self, ids: &[EntryId]) {
         for id in ids {
-            if let Some(Body::FileOffer(offer)) = self.entry(*id).as_deref().map(|entry| &entry.body) {
-                self.offers.insert(*id, offer);
+            if let Some(entry) = self.entry(*id)
+                && let Body::FileOffer(offer) = &entry.body
+            {
+                self.index_offer(&entry, offer, None);
             }
         }
     }
@@ -354,6 +362,18 @@ impl MessageLog {
 
     /// Validates and inserts an entry from another device.
     pub(crate) fn insert(&mut self, directory: &Directory, entry: StoredEntry, wall_ms: u64) -> InsertOutcome {
+        self.insert_or_skip(directory, entry, wall_ms, false)
+    }
+
+    /// Like [`MessageLog::insert`]. `is_next` says that the sender was asked for what continues our copy of the chain, so
+    /// that a checkpoint beyond its end means that the sender has deleted the entries between.
+    pub(crate) fn insert_or_skip(
+        &mut self,
+        directory: &Directory,
+        entry: StoredEntry,
+        wall_ms: u64,
+        is_next: bool,
+    ) -> InsertOutcome {
         let id = entry.id;
         let Some(author) = directory.device(id.device) else { return InsertOutcome::UnknownAuthor };
         let removes_entries = self.chains.get(&id.device).map_or(entry.header.first_kept > 1, |chain| {
@@ -392,7 +412,8 @@ impl MessageLog {
         // The checkpoint in a chain's first format-2 entry applies only to members who may not read the history, since
         // only they are not sent the format-1 entries before it.
         let is_checkpoint = entry.format != Format::FirstOfTwo || self.reads_from_ms > 0;
-        if is_checkpoint && entry.header.first_kept > chain.last_counter() + 1 {
+        let may_skip = is_next || entry.format == Format::FirstOfTwo || id.device == self.me;
+        if is_checkpoint && may_skip && entry.header.first_kept > chain.last_counter() + 1 {
             // The author's checkpoint says that the missing earlier entries are deleted.
             let first_kept = entry.header.first_kept;
             if id.device == self.me {
@@ -405,6 +426,7 @@ impl MessageLog {
         }
         let chain = self.chains.entry(id.device).or_default();
         if id.counter > chain.last_counter() + 1 {
+            self.recent.add(&entry, chain.last_counter());
             if !entry.is_dropped() {
                 chain.buffer_out_of_order(entry);
             }
@@ -449,7 +471,7 @@ impl MessageLog {
             chain.set_body_presence(id.counter, true, quota_cost(entry.wire_bytes()));
         }
         if let Body::FileOffer(offer) = &entry.body {
-            self.offers.insert(id, offer);
+            self.index_offer(&entry, offer, None);
         }
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
@@ -487,6 +509,8 @@ impl MessageLog {
         if is_unwanted {
             self.missing_bodies.remove(&entry.id);
         }
+        self.recent.forget_up_to(entry.id);
+        self.trim_archive(directory, entry.id.device);
         self.forget_resolved_fork(&entry);
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
@@ -521,7 +545,7 @@ impl MessageLog {
                 self.withdrawn.entry(EntryId { counter: *counter, ..id }).or_insert(id);
             }
             Body::FileOffer(offer) => {
-                self.offers.insert(id, offer);
+                self.index_offer(entry, offer, None);
             }
             // Whispers, edits and reactions are indexed when they are reported, which may be much later if their keys
             // arrive late.
@@ -553,10 +577,6 @@ impl MessageLog {
         self.order.insert(OrderKey { time: place, id });
         let chain = self.chains.entry(id.device).or_default();
         chain.push(entry, place, has_body, bytes);
-        let first_kept = chain.first_retained_counter();
-        if first_kept > chain.deleted_up_to() + 1 {
-            self.remove_before(id.device, first_kept);
-        }
     }
 
     /// Returns an entry's sort time for now, and plans to look at it again if its date is in the future.

@@ -22,7 +22,7 @@ pub enum Ignore {
     Blocked,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Moderation {
     /// The counter of each device's newest `Moderation` entry.
     switches: BTreeMap<DeviceId, u64>,

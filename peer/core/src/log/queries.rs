@@ -85,6 +85,34 @@ impl MessageLog {
         replacements.into_iter().chain(checkpoint).chain(self.disk.read_entry_page(device, first, last)).collect()
     }
 
+    /// Like [`MessageLog::read_entry_page`], without the bodies that `reader` may not read.
+    pub(crate) fn read_page_for(
+        &self,
+        directory: &Directory,
+        reader: DeviceId,
+        author: DeviceId,
+        first: u64,
+        last: u64,
+    ) -> Vec<Arc<StoredEntry>> {
+        let mut entries = self.read_entry_page(author, first, last);
+        for entry in &mut entries {
+            if !entry.kind.is_control_entry() && !directory.may_read(reader, author, entry.header.time.ms) {
+                *entry = Arc::new(entry.without_body());
+            }
+        }
+        entries
+    }
+
+    /// Returns whether an entry's body is here, and `reader` may read it.
+    pub(crate) fn has_body_for(&self, directory: &Directory, reader: DeviceId, id: EntryId) -> bool {
+        let known = self.chains.get(&id.device).and_then(|chain| chain.summary_at(id.counter));
+        known.is_some_and(|known| known.has_body && directory.may_read(reader, id.device, known.time.ms))
+    }
+
+    pub(crate) fn missing_bodies(&self) -> impl DoubleEndedIterator<Item = EntryId> {
+        self.missing_bodies.iter().copied()
+    }
+
     /// Returns the first and last counter after `behind` among a chain's entries whose bodies are missing.
     pub(crate) fn missing_body_range(&self, device: DeviceId, behind: u64) -> Option<(u64, u64)> {
         let place = |counter| EntryId { device, counter };

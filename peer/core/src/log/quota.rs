@@ -3,7 +3,7 @@
 //! ```text
 //!   a device's entries    |<----------- retained ----------->|                  up to 3/4 of its quota
 //!   it keeps writing      |<------------------------------------------>|        at 7/8, its next entry is a checkpoint
-//!                      deleted |<---------- retained ----------------->|
+//!                     archived |<---------- retained ----------------->|
 //! ```
 //!
 //! Every member stores everything that any member writes, so a runaway client could fill all their disks. Each entry is
@@ -11,6 +11,9 @@
 //! their author frees space with a checkpoint. Devices may compute slightly different totals, depending on which
 //! retracted bodies they still hold. An honest device checkpoints long before any of them refuses it, so all store the
 //! same entries.
+//!
+//! Earlier releases delete what a checkpoint leaves out, and refuse an author who writes none. This one keeps those
+//! entries as the *archive*, which differs from the rest only in having a far larger limit.
 
 use rockpool_proto::DeviceId;
 
@@ -28,22 +31,33 @@ impl MessageLog {
         self.chains.get(&device).map_or(0, Chain::quota_bytes)
     }
 
-    /// Returns the bytes charged to the other devices of `device`'s account.
-    fn sibling_devices_bytes(&self, directory: &Directory, device: DeviceId) -> u64 {
-        let account = directory.member_of(device).into_iter().flat_map(|member| &member.devices);
-        account
-            .map(|other| other.key.device_id())
-            .filter(|other| *other != device)
-            .map(|id| self.quota_bytes_used(id))
-            .sum()
+    /// Like [`MessageLog::quota_bytes_used`], with the archive.
+    pub(crate) fn stored_bytes(&self, device: DeviceId) -> u64 {
+        self.chains.get(&device).map_or(0, Chain::stored_bytes)
+    }
+
+    fn stored_bytes_of_account(&self, directory: &Directory, device: DeviceId) -> u64 {
+        siblings(directory, device).chain([device]).map(|device| self.stored_bytes(device)).sum()
+    }
+
+    /// Deletes the oldest archived entries of a device's account, a checkpoint at a time, while that is over its limit.
+    pub(super) fn trim_archive(&mut self, directory: &Directory, device: DeviceId) {
+        while self.stored_bytes_of_account(directory, device) > self.quota.archive_bytes {
+            let starts = siblings(directory, device)
+                .chain([device])
+                .filter_map(|device| Some(EntryId { device, counter: self.chains.get(&device)?.next_start()? }));
+            let Some(oldest) = starts.min_by_key(|id| self.place(*id)) else { return };
+            self.remove_before(oldest.device, oldest.counter);
+        }
     }
 
     /// Returns whether this entry, or its late-arriving body, fits in the device's and the account's quota.
     pub(super) fn fits_quota(&self, directory: &Directory, entry: &StoredEntry) -> bool {
         let device = entry.id.device;
-        let bytes = self.quota_bytes_used(device) + u64::from(quota_cost(entry.wire_bytes()));
-        bytes <= self.quota.device_bytes
-            && bytes + self.sibling_devices_bytes(directory, device) <= self.quota.account_bytes
+        let bytes = u64::from(quota_cost(entry.wire_bytes()));
+        self.quota_bytes_used(device) + bytes <= self.quota.device_bytes
+            && self.stored_bytes_of_account(directory, device) + bytes
+                <= self.quota.account_bytes + self.quota.archive_bytes
     }
 
     /// Counts entries deleted by a checkpoint, and periodically prunes the device's references to entries and devices
@@ -77,17 +91,17 @@ impl MessageLog {
         });
     }
 
-    /// Call before appending. If our quota is nearly used up, makes the next entry a checkpoint that deletes our oldest
+    /// Call before appending. If our quota is nearly used up, makes the next entry a checkpoint that archives our oldest
     /// entries. Returns the bodies that must be rewritten to stay in effect.
     pub(crate) fn checkpoint_if_near_quota(&mut self, directory: &Directory) -> Vec<Body> {
-        let beside = self.sibling_devices_bytes(directory, self.me);
+        let beside = siblings(directory, self.me).map(|device| self.quota_bytes_used(device)).sum();
         let quota =
             self.quota.account_bytes.saturating_sub(beside).clamp(self.quota.device_bytes / 8, self.quota.device_bytes);
         let Some(chain) = self.chains.get(&self.me).filter(|chain| chain.quota_bytes() > quota / 8 * 7) else {
             return Vec::new();
         };
         self.keep_from = chain.first_counter_within(quota / 4 * 3);
-        let going = chain.deleted_up_to() + 1..self.keep_from;
+        let going = chain.first_retained_counter().max(chain.deleted_up_to() + 1)..self.keep_from;
         let acts =
             going.filter(|counter| chain.summary_at(*counter).is_some_and(|known| known.kind.is_control_entry()));
         let acts = acts.filter_map(|counter| self.disk.read_entry(EntryId { device: self.me, counter }));
@@ -105,4 +119,10 @@ impl MessageLog {
             .chain(self.switch_to_rewrite(directory, self.keep_from))
             .collect()
     }
+}
+
+/// Returns the other devices of a device's account.
+fn siblings(directory: &Directory, device: DeviceId) -> impl Iterator<Item = DeviceId> {
+    let account = directory.member_of(device).into_iter().flat_map(|member| &member.devices);
+    account.map(|other| other.key.device_id()).filter(move |other| *other != device)
 }

@@ -5,16 +5,25 @@ use rockpool_proto::limits;
 use crate::entry::OrderKey;
 use crate::roster::Retention;
 
+/// About 90,000 photos with thumbnails, or two million short messages.
+const ARCHIVE_BYTES_MAX: u64 = 2 << 30;
+
 /// The storage quotas for one device's entries and for one account's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogQuota {
     pub(crate) device_bytes: u64,
     pub(crate) account_bytes: u64,
+    /// An account's archived entries stay while all its entries together are within this size.
+    pub(crate) archive_bytes: u64,
 }
 
 impl Default for LogQuota {
     fn default() -> LogQuota {
-        LogQuota { device_bytes: limits::LOG_BYTES_PER_DEVICE_MAX, account_bytes: limits::LOG_BYTES_PER_ACCOUNT_MAX }
+        LogQuota {
+            device_bytes: limits::LOG_BYTES_PER_DEVICE_MAX,
+            account_bytes: limits::LOG_BYTES_PER_ACCOUNT_MAX,
+            archive_bytes: ARCHIVE_BYTES_MAX,
+        }
     }
 }
 

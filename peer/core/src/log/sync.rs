@@ -11,6 +11,8 @@
 //! has them, with pages requested round-robin. Missing bodies are requested again, from one link after another. Nothing
 //! is requested while the disk is behind, or for an author who exceeds the rate limit.
 //!
+//! Of a chain that is far behind, the newest entries are requested first (`recent`).
+//!
 //! A claimed head that yields no entries is forgotten until it is claimed again, so a liar costs one request per claim.
 //! A device that lies about our own chain is not believed again. Entries claimed by a device that left before sending
 //! them count as known to be missing.
@@ -51,6 +53,8 @@ struct NeighbourState {
     asked_bodies: BTreeMap<DeviceId, u64>,
     /// Per author, the first late entry that this neighbour was last asked to confirm.
     asked_late: BTreeMap<DeviceId, u64>,
+    /// Per author, the first recent entry that this neighbour was last asked for.
+    asked_recent: BTreeMap<DeviceId, u64>,
     send_heads_at: Time,
     /// Whether the neighbour has sent its chain heads.
     compared: bool,
@@ -82,6 +86,7 @@ enum Purpose {
     /// Missing bodies, from this counter on.
     Bodies(u64),
     Comparison,
+    Recent,
 }
 
 #[derive(Debug, Default)]
@@ -146,6 +151,10 @@ impl LogSync {
         self.has_received_any_heads() && self.asked.is_empty()
     }
 
+    pub(crate) fn awaits_next_entries(&self, from: DeviceId, author: DeviceId) -> bool {
+        self.asked.get(&author).is_some_and(|asked| asked.from == from && asked.purpose == Purpose::Entries)
+    }
+
     pub(crate) fn is_fetching(&self) -> bool {
         !self.asked.is_empty()
     }
@@ -208,6 +217,7 @@ impl LogSync {
             has: BTreeMap::new(),
             asked_bodies: BTreeMap::new(),
             asked_late: BTreeMap::new(),
+            asked_recent: BTreeMap::new(),
             send_heads_at: now.after(SEND_HEADS_EVERY),
             compared: false,
             own_chain: OwnChainCheck::new(now),
@@ -293,12 +303,7 @@ impl LogSync {
         // If format-1 entries are withheld from the requester, send the first entry after them, even if it was not
         // requested. That entry tells the requester where its copy of the chain starts.
         let (first, last) = if start > first.max(1) { (start, last.max(start)) } else { (first, last) };
-        let mut entries = log.read_entry_page(author, first, last);
-        for entry in &mut entries {
-            if !entry.kind.is_control_entry() && !directory.may_read(from, author, entry.header.time.ms) {
-                *entry = Arc::new(entry.without_body());
-            }
-        }
+        let entries = log.read_page_for(directory, from, author, first, last);
         let (frame, _) = Frame::pack_entries(entries.iter().map(Arc::as_ref), Some(author));
         self.frames.push_back((from, frame));
     }
@@ -463,12 +468,14 @@ impl LogSync {
             let Some((device, has)) = after.chain(self.neighbours.iter()).find_map(able) else { continue };
             free_slots.entry(device).and_modify(|free_slots| *free_slots -= 1);
             self.asked_last.insert(author, device);
-            self.asked.insert(
-                author,
-                PendingRequest { from: device, until: now.after(REPLY_TIMEOUT), purpose: Purpose::Entries },
-            );
-            let last_counter = has.min(length.saturating_add(ENTRIES_PER_REQUEST));
-            let frame = Frame::EntriesRequest { device: author, first_counter: length + 1, last_counter };
+            let recent = log.first_missing_recent(author, has).filter(|first| {
+                self.neighbours.get_mut(&device).is_some_and(|it| it.asked_recent.insert(author, *first) < Some(*first))
+            });
+            let (purpose, first_counter) =
+                recent.map_or((Purpose::Entries, length + 1), |first| (Purpose::Recent, first));
+            self.asked.insert(author, PendingRequest { from: device, until: now.after(REPLY_TIMEOUT), purpose });
+            let last_counter = has.min(first_counter.saturating_add(ENTRIES_PER_REQUEST - 1));
+            let frame = Frame::EntriesRequest { device: author, first_counter, last_counter };
             self.frames.push_back((device, frame));
         }
         self.request_missing_bodies(now, log, &mut free_slots);
@@ -556,7 +563,7 @@ impl LogSync {
         let late: Vec<_> = late.map(|(author, asked)| (*author, asked.from, asked.purpose)).collect();
         for (author, from, purpose) in late {
             self.asked.remove(&author);
-            if purpose == Purpose::Entries {
+            if matches!(purpose, Purpose::Entries | Purpose::Recent) {
                 self.forget_claimed_head(from, author, log);
             }
         }

@@ -390,6 +390,7 @@ fn checkpoint_removes_earlier_entries_locally_and_for_newcomers() {
     entries.push(signed_entry(1, 7, Some(entries[5].hash()), 9_001, text("on")));
     let mut disk = Memory::default();
     let mut log = open_log(2, &disk);
+    log.quota.archive_bytes = 0;
     entries.iter().for_each(|entry| drop(log.insert(&directory, entry.clone(), 0)));
     let kept = [entry_id_of(1, 4), entry_id_of(1, 5), entry_id_of(1, 6), entry_id_of(1, 7)];
     write_pending_batch(&mut log, &mut disk);
@@ -406,7 +407,7 @@ fn checkpoint_removes_earlier_entries_locally_and_for_newcomers() {
         let page = log.read_entry_page(device, known as u64 + 1, 7);
         assert!(matches!(newcomer.insert(&directory, (*page[1]).clone(), 0), InsertOutcome::Early));
         for entry in page {
-            newcomer.insert(&directory, StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(), 0);
+            newcomer.insert_or_skip(&directory, StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(), 0, true);
         }
         assert_eq!((ids(&newcomer).as_slice(), newcomer.devices_missing_bodies().count()), (kept.as_slice(), 0));
         assert!(matches!(newcomer.insert(&directory, entries[0].clone(), 0), InsertOutcome::Known));

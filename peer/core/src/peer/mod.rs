@@ -14,7 +14,7 @@
 //! | `broadcasting` | who may broadcast, and the lease |
 //! | `whiteboard` | drawing, erasing and compaction |
 //! | `stored_messages` | mentions, announcements and saved messages |
-//! | `mailbox` | which entries and keys to leave in the cluster for absent devices, and when to fetch ours |
+//! | `mailbox` | which entries, keys and files to leave in the cluster for absent devices, and when to fetch ours |
 //! | `misbehaviour` | when to report a device to the cluster |
 //! | `presence` | which joins, leaves and new members the user is notified of |
 //!
@@ -66,7 +66,7 @@ use self::connections::Connections;
 pub use self::connections::Detour;
 use self::delivery::DeliveryMarks;
 use self::links::Links;
-use self::mailbox::Mailbox;
+use self::mailbox::{Mailbox, Parcels};
 use self::membership::Membership;
 use self::misbehaviour::MisbehaviourReports;
 use self::presence::Presence;
@@ -89,6 +89,7 @@ use crate::common::time::{Now, Time};
 use crate::ledger::Secrets;
 use crate::log::MessageLog;
 use crate::network::negotiation::ChannelId;
+use crate::transfer::ReadFailure;
 
 /// The state machine for one device's presence in one pool.
 #[derive(Debug)]
@@ -116,6 +117,7 @@ pub struct Peer {
     whiteboard: Whiteboard,
     stored_messages: StoredMessages,
     mailbox: Mailbox,
+    parcels: Parcels,
     reports: MisbehaviourReports,
     presence: Presence,
 }
@@ -141,7 +143,7 @@ impl Peer {
             now,
             connections: Connections::new(&local),
             links: Links::new(&local),
-            replication: Replication::open(now.time, &local, &*view),
+            replication: Replication::open(now, &local, &*view),
             write_queue,
             delivery: DeliveryMarks::open(&local, &log),
             person: person::Person::open(&*view),
@@ -154,6 +156,7 @@ impl Peer {
             whiteboard: Whiteboard::default(),
             stored_messages: StoredMessages::open(&local, &*view),
             mailbox: Mailbox::new(&local, &membership),
+            parcels: Parcels::new(&local, &log),
             reports: MisbehaviourReports::new(local.seed.derive_rng("reports")),
             presence: Presence::new(membership.directory()),
             membership,
@@ -196,7 +199,8 @@ impl Peer {
     /// Names the cluster's last restore; empty if it had none. Returns whether that is news, in which case an input must follow.
     #[doc(hidden)]
     pub fn set_restore_id(&mut self, id: &[u8]) -> bool {
-        self.stored_messages.handle_restore(&self.log, id)
+        self.parcels.handle_restore(&mut self.log, self.now.wall_ms, id)
+            | self.stored_messages.handle_restore(&self.log, id)
     }
 
     /// Says how far the time in the next ledger reply is ahead of the one that its node trusts.
@@ -242,11 +246,15 @@ impl Peer {
             self.clock_check.doubt(self.now, ledger_ms, self.log.latest_date_ms, self.membership.is_attached());
     }
 
-    /// Processes one input.
-    pub fn handle_input(&mut self, now: Now, input: Input) {
+    fn set_time(&mut self, now: Now) {
         self.now = now;
         self.check_clock();
         self.log.set_time(now.wall_ms);
+    }
+
+    /// Processes one input.
+    pub fn handle_input(&mut self, now: Now, input: Input) {
+        self.set_time(now);
         let (negotiation, downloads) = (&mut self.connections.negotiation, &mut self.transfers.downloads);
         match input {
             Input::Command(id, command) => self.handle_command(id, command),
@@ -299,6 +307,12 @@ impl Peer {
             }
 
             Input::Persisted(sequence) => self.handle_persisted(sequence),
+            Input::RangeRead(ticket, result) if let Some(root) = self.parcels.root_of_read(ticket) => {
+                if result == Err(ReadFailure::SourceChanged) {
+                    self.with_transfers(|transfers, ctx| transfers.handle_changed_source(ctx, root));
+                }
+                self.parcels.handle_read(result);
+            }
             Input::RangeRead(ticket, result) => {
                 self.with_transfers(|transfers, ctx| transfers.handle_range_read(ctx, ticket, result));
             }

@@ -236,9 +236,19 @@ impl Peer {
         self.mailbox.counter()
     }
 
+    /// While a long history is on its way, calls `read` on a peer whose log has only the newest of the missing entries.
+    #[doc(hidden)]
+    pub fn read_recent<T>(&mut self, read: impl FnOnce(&Peer) -> T) -> Option<T> {
+        let excerpt = self.log.excerpt(self.membership.directory(), self.now.wall_ms)?;
+        let whole = std::mem::replace(&mut self.log, excerpt);
+        let result = read(self);
+        self.log = whole;
+        Some(result)
+    }
+
     /// Returns whether an exchange with the mailbox is under way. A driver should let it end before it closes the pool.
     pub fn is_mailbox_busy(&self) -> bool {
-        self.mailbox.is_busy()
+        self.mailbox.is_busy() || self.parcels.is_busy()
     }
 
     // ---- Files -------------------------------------------------------------------------------------------------------

@@ -51,6 +51,8 @@ pub(super) enum Timer {
     StoredMessages,
     /// The mailbox is polled, or a call to it is retried.
     Mailbox,
+    /// The same for its parcels.
+    Parcels,
     /// An unanswered request is probed, or a report of misbehaviour is sent.
     Reports,
     /// Expired messages are deleted.
@@ -58,7 +60,7 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 26] = [
+    pub(super) const ALL: [Timer; 27] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
@@ -83,6 +85,7 @@ impl Timer {
         Timer::BoardCompaction,
         Timer::StoredMessages,
         Timer::Mailbox,
+        Timer::Parcels,
         Timer::Reports,
         Timer::Retention,
     ];

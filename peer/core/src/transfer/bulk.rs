@@ -29,7 +29,7 @@ use super::GroupRange;
 
 /// The size of a chunk group, the unit in which file data is verified.
 pub const GROUP_BYTES: usize = 16 * 1024;
-pub(super) const HASH_BYTES: usize = 32;
+pub(crate) const HASH_BYTES: usize = 32;
 
 /// The hash of a non-root subtree of a file's Merkle tree.
 pub type GroupHash = [u8; HASH_BYTES];

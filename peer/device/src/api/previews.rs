@@ -93,4 +93,9 @@ pub struct OfferMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub delivery: Option<super::delivery::DeliveryView>,
+    /// Set if the mailbox holds the files for this device, or should hold them for the readers of its own offer.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub mailbox_files: Option<super::queries::MailboxFiles>,
 }

@@ -111,7 +111,7 @@ impl UnreachableDevice {
         let name = |it: &DeviceView| format!("{} ({})", it.author, it.device);
         let outlook = match &self.through {
             Some(member) => format!("Messages go through {}", name(member)),
-            None if self.by_mailbox => "Messages go through the mailbox, but files do not".to_owned(),
+            None if self.by_mailbox => "Messages go through the mailbox, and files only if it holds files".to_owned(),
             None => "Messages and files may not arrive".to_owned(),
         };
         format!("can't reach {}: {}. {outlook}", name(&self.device), self.obstacle.explain().0)

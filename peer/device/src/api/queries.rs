@@ -1,6 +1,7 @@
-//! Requests that only read a pool's history. Unlike [`Request`](super::Request), these types may grow.
+//! Requests that change nothing on the device. Unlike [`Request`](super::Request), these types may grow.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,10 @@ pub enum Query {
     FormerDevices,
     /// Returns those of these offer ids that no open offer has. A list of offers may leave out open ones.
     EndedOffers { offers: Vec<String> },
+    /// Asks the holders of these offers to leave them in the mailbox, without starting downloads. Returns whether that holds files.
+    RequestFiles { offers: Vec<String> },
+    /// Returns what this device has yet to leave in the mailbox.
+    MailboxUploads,
 }
 
 /// Where a part of the timeline is.
@@ -55,6 +60,8 @@ pub enum Answer {
     ReadPosition(Option<ReadPosition>),
     FormerDevices(BTreeMap<String, String>),
     EndedOffers(Vec<String>),
+    RequestFiles(bool),
+    MailboxUploads(MailboxUploads),
 }
 
 /// A message or an offer. In JSON, only an offer has the key `offer`.
@@ -82,4 +89,43 @@ pub struct ReadPosition {
     /// The message, which this device may lack.
     pub id: String,
     pub at_ms: u64,
+}
+
+/// Whether the pool's mailbox holds an offer's files, or why it does not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "snake_case")]
+pub enum MailboxFiles {
+    Uploading,
+    Held,
+    TooLarge,
+    Unreadable,
+    Full,
+    ClusterFull,
+    NoStore,
+}
+
+impl fmt::Display for MailboxFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            MailboxFiles::Uploading => "on the way to the mailbox",
+            MailboxFiles::Held => "in the mailbox",
+            MailboxFiles::TooLarge => "too large for the mailbox",
+            MailboxFiles::Unreadable => "not in the mailbox, because they have changed or are missing",
+            MailboxFiles::Full => "not in the mailbox, because your share of it has no room",
+            MailboxFiles::ClusterFull => "not in the mailbox, because the cluster has no room",
+            MailboxFiles::NoStore => "not in the mailbox, because the cluster cannot store files at present",
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct MailboxUploads {
+    /// The number of this device's offers that are on their way.
+    pub uploading: usize,
+    /// Rises while they make progress.
+    pub sent_parts: u64,
+    /// Why others were refused.
+    pub problem: Option<MailboxFiles>,
 }

@@ -1,8 +1,10 @@
 //! RPCs for pools' mailboxes, unread counts and Web Push. All are idempotent.
 
 use bytes::Bytes;
+use rockpool_peer_core::{ParcelCall, ParcelReply};
+use rockpool_proto::internal::meta::v1::parcels_client::ParcelsClient;
 use rockpool_proto::internal::meta::v1::{self as meta, mailbox_client::MailboxClient, push_client::PushClient};
-use tonic::{Code, Status};
+use tonic::{Code, Response, Status};
 
 use super::Cluster;
 use super::transport::REPLY_BYTES_MAX;
@@ -18,6 +20,22 @@ impl Cluster {
             client.exchange(request.wrap_request(message.clone())).await.map_err(explain_unimplemented("mailboxes"))
         });
         Ok(reply.await?.into_inner())
+    }
+
+    pub(crate) async fn call_parcels(&self, call: &ParcelCall) -> Result<ParcelReply, ApiError> {
+        self.call_idempotent(|channel, request| async move {
+            let mut client = ParcelsClient::new(channel);
+            let part = |reply: Response<meta::ParcelPart>| ParcelReply::Part(reply.into_inner());
+            let reply = match call.clone() {
+                ParcelCall::Exchange(it) => {
+                    client.exchange(request.wrap_request(*it)).await.map(|it| ParcelReply::Exchange(it.into_inner()))
+                }
+                ParcelCall::Put(it) => client.put(request.wrap_request(it)).await.map(part),
+                ParcelCall::Get(it) => client.get(request.wrap_request(it)).await.map(part),
+            };
+            reply.map_err(explain_unimplemented("files in mailboxes"))
+        })
+        .await
     }
 
     /// Returns what waits for this device in each pool. A node of an earlier release counts nothing.

@@ -1,7 +1,7 @@
 //! The switch of a pool's mailbox, and the counts of what waits in the cluster for this device.
 
-use rockpool_peer_core::{EntryId, Whisper};
-use rockpool_proto::internal::meta::v1::{MailboxRequest, PoolUnread, WhisperTags};
+use rockpool_peer_core::{EntryId, ParcelCall, ParcelReply, Whisper};
+use rockpool_proto::internal::meta::v1::{MailboxRequest, ParcelStatus, ParcelsRequest, PoolUnread, WhisperTags};
 use rockpool_proto::limits::MAILBOX_DEVICES_MAX;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_seal::ExchangeSecret;
@@ -55,6 +55,33 @@ pub async fn switch(cluster: &Cluster, pool: PoolId, on: bool) -> Result<(), Api
     }
     let action = || Action::set_mailbox(on);
     cluster.act_by(pool, &|ledger, _| (ledger.mailbox_since().is_some() != on).then(action)).await.map(drop)
+}
+
+/// Decides whether a pool's mailbox holds files, as its owner. That switches the mailbox on too, if it is off.
+#[doc(hidden)]
+pub async fn switch_files(cluster: &Cluster, pool: PoolId, on: bool) -> Result<(), ApiError> {
+    let ledger = cluster.ledger(pool).await?;
+    if ledger.mailbox_files_since().is_some() == on {
+        return Ok(());
+    }
+    if on {
+        let poll = ParcelsRequest { pool_id: pool.0.to_vec().into(), ..Default::default() };
+        if let ParcelReply::Exchange(reply) = cluster.call_parcels(&ParcelCall::Exchange(Box::new(poll))).await?
+            && reply.status() == ParcelStatus::NoStore
+        {
+            let text = "this cluster holds no files. Its operator decides that with --mailbox-files-store and --mailbox-files-disk";
+            return Err(ApiError::new(ErrorCode::Invalid, text));
+        }
+        switch(cluster, pool, true).await?;
+    }
+    if ledger.member(cluster.home().account_id()?).is_none_or(|me| me.role != Role::Owner) {
+        return Err(ApiError::new(ErrorCode::Denied, "only an owner can decide whether the mailbox holds files"));
+    }
+    if ledger.unblock_mailbox_files_setting().is_some() {
+        cluster.act_by(pool, &|ledger, _| ledger.unblock_mailbox_files_setting()).await?;
+    }
+    let action = || Action::set_mailbox_files(on);
+    cluster.act_by(pool, &|ledger, _| (ledger.mailbox_files_since().is_some() != on).then(action)).await.map(drop)
 }
 
 /// Returns the counts of the account's pools in which something waits.

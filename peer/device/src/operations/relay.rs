@@ -16,12 +16,15 @@ pub struct AllSettings {
     pub basic: Settings,
     /// Whether links may use relay servers.
     pub relay: bool,
+    /// Whether the mailbox holds files.
+    pub mailbox_files: bool,
 }
 
 impl AllSettings {
     pub async fn of(cluster: &Cluster, pool: PoolId) -> Result<AllSettings, ApiError> {
         let basic = Settings::of(cluster, pool).await?;
-        Ok(AllSettings { basic, relay: cluster.stored_ledger(pool)?.allows_relay() })
+        let ledger = cluster.stored_ledger(pool)?;
+        Ok(AllSettings { basic, relay: ledger.allows_relay(), mailbox_files: ledger.mailbox_files_since().is_some() })
     }
 }
 

@@ -115,7 +115,9 @@ fn compare_branches(pool: PoolId, me: AccountId, ours: &[Commit], chosen: Vec<Co
             |id: AccountId| sanitize_for_display(&ledger.people().get(&id).map(|it| it.name(id)).unwrap_or_default());
         let author = name(commit.account());
         let action = match commit.act() {
-            act if act.mailbox_setting().is_some() => Some(format!("a change of the mailbox setting by {author}")),
+            act if act.mailbox_setting().or(act.mailbox_files_setting()).is_some() => {
+                Some(format!("a change of the mailbox setting by {author}"))
+            }
             act if act.relay_setting().is_some() => Some(format!("a change of the relay setting by {author}")),
             Action::Invite { .. } => Some(format!("an invite by {author}")),
             Action::EndInvite(_) => Some(format!("the end of an invite, by {author}")),

@@ -42,6 +42,12 @@ impl OpenPool {
         Call { request, caller }: Call,
         mut downloads: impl Iterator<Item = Root>,
     ) -> Option<(FileRequest, Caller)> {
+        if let Request::History { limit, before } = &request
+            && let Some(messages) = self.with_recent(before.as_deref(), *limit, view::message_by_id)
+        {
+            caller.answer(Ok(Reply::History(messages)));
+            return None;
+        }
         let refused = |error| caller.answer(Err(error));
         let peer = &self.machine.peer;
         match request {

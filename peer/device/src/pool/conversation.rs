@@ -1,10 +1,10 @@
 //! Handlers for requests that post, edit and search messages.
 
+use rockpool_peer_core::mentions::mentioned_accounts;
 use rockpool_peer_core::names::unix_lines;
 use rockpool_peer_core::{Body, Command, Edit, EntryId, Peer, Reaction, StoredEntry, Text, WhisperContent};
 use rockpool_text::fold;
 
-use super::mentions::mentioned_accounts;
 use super::naming::{author_filter, find_message, find_reader};
 use super::view;
 use crate::api::{ApiError, ErrorCode, Event, LINE_BYTES_MAX, Remedy, Reply, Search};
@@ -24,7 +24,7 @@ pub(super) fn normalize_text(text: &str) -> Result<String, ApiError> {
 
 /// Builds a message from typed text, resolving its mentions.
 pub(super) fn build_text_message(peer: &Peer, typed: &str) -> Result<Text, ApiError> {
-    Ok(Text { tagged: mentioned_accounts(peer, typed), ..normalize_text(typed)?.into() })
+    Ok(Text { tagged: mentioned_accounts(peer.directory(), typed), ..normalize_text(typed)?.into() })
 }
 
 pub(super) fn whisper_command(peer: &Peer, to: &str, typed: &str) -> Result<Command, ApiError> {

@@ -1,5 +1,6 @@
 //! Parses and formats user-facing references to messages, members and devices: short ids, `name`, `name/device`.
 
+use rockpool_peer_core::mentions::is_guest;
 use rockpool_peer_core::{EntryId, Member, Peer, Recipient};
 use rockpool_proto::DeviceId;
 use rockpool_text::{best_matches, trim};
@@ -40,11 +41,6 @@ fn exactly_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, A
         (None, _) => Err(ApiError::new(ErrorCode::NotFound, format!("there is no {what}"))),
         _ => Err(ApiError::new(ErrorCode::Ambiguous, format!("there is more than one {what}"))),
     }
-}
-
-/// Returns whether a member has no account, and so a login name that the cluster made up.
-pub(super) fn is_guest(member: &Member) -> bool {
-    member.login_name.strip_prefix("guest-").is_some_and(|id| id == &member.account.to_string()[..8])
 }
 
 /// Finds a current or former member by login name, or a guest by a display name that no other current member has.

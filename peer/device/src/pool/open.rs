@@ -21,6 +21,7 @@ use super::environment::Environment;
 use super::followed::Followed;
 use super::machine::{Machine, Pending};
 use super::mirror::Mirror;
+use super::parcels::ParcelDriver;
 use super::paths::Paths;
 use super::pipes::PipeDriver;
 use super::port::{ClusterConnection, Uplink};
@@ -103,6 +104,7 @@ pub struct OpenPool {
     pub(super) machine: Machine,
     pub(super) uplink: Uplink,
     pub(super) clients: ApiClients,
+    pub(super) parcels: ParcelDriver,
     pub(super) paths: Paths,
     pub(super) pipes: PipeDriver,
     pub(super) reachability: Reachability,
@@ -147,6 +149,7 @@ impl OpenPool {
         let (keep, commits, secret) = (home.retention(pool)?, home.commits(pool)?, home.device_secret()?);
         let (keys, secrets) = (DeviceKeys::from_secret(&secret.signing), load_ledger_secrets(&home, pool)?);
         let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(seed), secrets }, restored, wall_clock);
+        machine.peer.enable_parcels();
         let recovery = RecoveryWatch::open(&home, pool, &mut machine.peer, &commits);
         let transfer_settings = home.transfer_settings()?;
         let followed = Followed::load(&home, pool)?;
@@ -164,6 +167,7 @@ impl OpenPool {
             uplink,
             clients,
             paths,
+            parcels: ParcelDriver::default(),
             pipes: PipeDriver::new(&Seed::new(seed)),
             reachability: Reachability::default(),
             relay_policy: RelayPolicy::default(),
@@ -240,6 +244,7 @@ impl OpenPool {
                 None => self.begin_close("asked", "the connection to the cluster was closed", Ok(())),
             },
             Some((id, answer)) = self.uplink.answers.recv() => self.handle_cluster_reply(id, answer),
+            Some(call) = self.parcels.answers.recv() => self.handle_parcel_reply(call),
             Some(is_stored) = self.upgrade.results.recv() => self.handle_upgrade_check(is_stored),
             Some(result) = self.recovery.results.recv() => self.handle_recovery_check(result),
             _ = self.catch_up.tick() => {
@@ -280,6 +285,7 @@ impl OpenPool {
                 break;
             }
         }
+        self.handle_parcel_outputs();
         self.take_shared_settings();
         self.warn_of_expired_unsent();
         self.report_unreachable();
@@ -421,8 +427,7 @@ impl OpenPool {
                 let peer = &self.machine.peer;
                 let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
                 let message = view::message_or_offer(peer, shown, self.machine.now_ms());
-                let message =
-                    message.map(|it| if wrote_text { super::mentions::note_unmatched(peer, shown, it) } else { it });
+                let message = message.map(|it| if wrote_text { view::note_unmatched(peer, shown, it) } else { it });
                 let missing = || ApiError::new(ErrorCode::NotFound, "the message has just expired or been deleted");
                 caller.answer(message.map(Reply::Message).ok_or_else(missing));
             }

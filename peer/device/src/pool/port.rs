@@ -4,7 +4,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use n0_future::time::{Duration, Instant};
 use rockpool_peer_core::live::Lease;
-use rockpool_peer_core::{Call, CallError, CallHashes, CallId, StoredMessageReply};
+use rockpool_peer_core::{Call, CallError, CallHashes, CallId, ParcelCall, ParcelReply, StoredMessageReply};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::LedgerReply;
@@ -35,6 +35,13 @@ pub trait ClusterPort: Send {
         _hashes: CallHashes,
     ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
         self.call(id, call)
+    }
+
+    /// Makes one attempt at a call for the mailbox's parcels.
+    #[doc(hidden)]
+    fn call_parcels(&self, call: ParcelCall) -> BoxFuture<'static, Result<ParcelReply, CallError>> {
+        let cluster = self.cluster().cloned().ok_or_else(|| CallError::Refused("it has no parcels".into()));
+        Box::pin(async move { cluster?.call_parcels(&call).await.map_err(to_call_error) })
     }
 
     /// Returns how far the time in the last ledger reply was ahead of the one that its node trusts.

@@ -1,7 +1,9 @@
 //! Answers queries, for an open pool and for a stored one.
 
+use std::collections::BTreeMap;
+
 use rockpool_peer_core::entry::HybridTime;
-use rockpool_peer_core::{EntryId, Kind, OrderKey, Peer};
+use rockpool_peer_core::{EntryId, Input, Kind, OrderKey, Peer};
 use rockpool_proto::DeviceId;
 
 use super::naming::find_message;
@@ -16,8 +18,46 @@ const FORMER_DEVICES_MAX: usize = LINE_BYTES_MAX / 140;
 
 impl OpenPool {
     #[doc(hidden)]
-    pub fn query(&self, query: &Query) -> Result<Answer, ApiError> {
-        answer(self.peer(), query, self.now_ms())
+    pub fn query(&mut self, query: &Query) -> Result<Answer, ApiError> {
+        match query {
+            Query::RequestFiles { offers } => {
+                for offer in offers {
+                    self.machine.peer.request_by_mailbox(transfers::parse_root(offer)?);
+                }
+                self.input(Input::Timeout);
+                Ok(Answer::RequestFiles(self.peer().ledger().is_some_and(|it| it.mailbox_files_since().is_some())))
+            }
+            Query::MailboxUploads => Ok(Answer::MailboxUploads(self.mailbox_uploads())),
+            Query::Timeline {
+                start: start @ (TimelineStart::Newest | TimelineStart::Before(_)),
+                limit,
+                only_offers,
+            } if let before = (if let TimelineStart::Before(id) = start { Some(&id[..]) } else { None })
+                && let Some(items) = self
+                    .with_recent(before, *limit, |peer, id, now_ms| timeline_item(peer, id, *only_offers, now_ms)) =>
+            {
+                Ok(Answer::Timeline(items))
+            }
+            _ => answer(self.peer(), query, self.now_ms()),
+        }
+    }
+
+    /// Lists the last items before a message, oldest first, if some have arrived ahead of a long history.
+    pub(super) fn with_recent<T: serde::Serialize>(
+        &mut self,
+        before: Option<&str>,
+        limit: usize,
+        item: impl Fn(&Peer, EntryId, u64) -> Option<T>,
+    ) -> Option<Vec<T>> {
+        let (limit, now_ms, peer) = (limit.min(TIMELINE_ITEMS_MAX), self.now_ms(), &mut self.machine.peer);
+        let find = |peer: &Peer| peer.log().place(find_message(peer, before?).ok()?);
+        let end = if before.is_some() { Some(find(peer).or_else(|| peer.read_recent(find)?)?) } else { None };
+        let list = |peer: &Peer| {
+            let placed = peer.log().before(end).filter_map(|id| Some((peer.log().place(id)?, item(peer, id, now_ms)?)));
+            Vec::from_iter(placed.take(limit))
+        };
+        let all = BTreeMap::from_iter(peer.read_recent(list)?.into_iter().chain(list(peer)));
+        Some(view::first_that_fit(all.into_values().rev().take(limit)).into_iter().rev().collect())
     }
 }
 
@@ -37,6 +77,9 @@ pub(super) fn answer(peer: &Peer, query: &Query, now_ms: u64) -> Result<Answer, 
             let roots = offers.iter().map(|id| transfers::parse_root(id)).collect::<Result<Vec<_>, _>>()?;
             let ended = roots.iter().filter(|root| peer.open_offers_of(**root).next().is_none());
             Answer::EndedOffers(ended.map(ToString::to_string).collect())
+        }
+        Query::RequestFiles { .. } | Query::MailboxUploads => {
+            return Err(ApiError::new(ErrorCode::Invalid, "the pool is not open"));
         }
         Query::FormerDevices => {
             let members = peer.directory().members();
@@ -72,15 +115,20 @@ fn timeline(
             Box::new(log.since(OrderKey { time: HybridTime { ms, counter: 0 }, id }).skip_while(is_earlier))
         }
     };
-    let item = |id| match log.offer(id) {
-        Some(offer) => offer_versions::is_shown(peer, id)
-            .then(|| TimelineItem::Offer(offer_versions::past_offer(peer, id, offer, now_ms))),
-        None if only_offers || (log.kind(id) != Some(Kind::Text) && log.whisper_info(id).is_none()) => None,
-        None => view::message_by_id(peer, id, now_ms).map(TimelineItem::Message),
-    };
+    let item = |id| timeline_item(peer, id, only_offers, now_ms);
     let mut items = view::first_that_fit(ids.filter_map(item).take(limit.min(TIMELINE_ITEMS_MAX)));
     if matches!(start, TimelineStart::Newest | TimelineStart::Before(_)) {
         items.reverse();
     }
     Ok(items)
+}
+
+fn timeline_item(peer: &Peer, id: EntryId, only_offers: bool, now_ms: u64) -> Option<TimelineItem> {
+    let log = peer.log();
+    match log.offer(id) {
+        Some(offer) => offer_versions::is_shown(peer, id)
+            .then(|| TimelineItem::Offer(offer_versions::past_offer(peer, id, offer, now_ms))),
+        None if only_offers || (log.kind(id) != Some(Kind::Text) && log.whisper_info(id).is_none()) => None,
+        None => view::message_by_id(peer, id, now_ms).map(TimelineItem::Message),
+    }
 }

@@ -123,15 +123,36 @@ pub(super) fn message_or_offer(peer: &Peer, id: EntryId, now_ms: u64) -> Option<
     })
 }
 
+/// Adds the `@names` that mention nobody.
+pub(super) fn note_unmatched(peer: &Peer, id: EntryId, mut view: MessageView) -> MessageView {
+    let tagged = peer.message(id).map(|message| message.text.tagged).unwrap_or_default();
+    view.marks.unmatched_mentions = core::mentions::unmatched_names(peer.directory(), &view.text, &tagged);
+    view
+}
+
 fn offer_metadata(peer: &Peer, id: EntryId) -> OfferMetadata {
     let mut said = peer.offer_as_message(id).unwrap_or_default();
     let preview = peer.log().offer_preview(peer.directory(), id).unwrap_or_default();
     // As in a text, an edit mentions nobody.
-    said.text.tagged = super::mentions::mentioned_accounts(peer, preview.caption());
+    said.text.tagged = core::mentions::mentioned_accounts(peer.directory(), preview.caption());
     let MessageMetadata { short_id, reactions, muted, mentions, mentions_me, edited, delivery, .. } =
         message_metadata(peer, id, &said);
     let (message, caption, thumbnails) = (message_id(id), said.text.text, preview.thumbnails().len());
-    OfferMetadata { message, short_id, caption, thumbnails, reactions, muted, mentions, mentions_me, edited, delivery }
+    let mailbox_files =
+        peer.mailed_state(id).or(peer.is_in_mailbox(id).then_some(core::MailedState::Held)).map(Into::into);
+    OfferMetadata {
+        message,
+        short_id,
+        caption,
+        thumbnails,
+        reactions,
+        muted,
+        mentions,
+        mentions_me,
+        edited,
+        delivery,
+        mailbox_files,
+    }
 }
 
 fn message_metadata(peer: &Peer, id: EntryId, message: &Message) -> MessageMetadata {

@@ -86,6 +86,11 @@ pub(super) enum Request {
         pool: Hex<PoolId>,
         on: bool,
     },
+    /// Decides whether the mailbox holds files, and returns the settings.
+    SetMailboxFiles {
+        pool: Hex<PoolId>,
+        on: bool,
+    },
     /// Allows or refuses relay servers, and returns the settings.
     SetRelay {
         pool: Hex<PoolId>,
@@ -204,6 +209,11 @@ pub(super) async fn answer(context: &RequestContext, request: Request) -> Result
         }
         Request::SetMailbox { pool, on } => {
             mailbox::switch(&cluster()?, pool.0, on).await?;
+            context.reload_open_pool().await;
+            return Ok(ServerValue::Settings(AllSettings::of(&cluster()?, pool.0).await?).into());
+        }
+        Request::SetMailboxFiles { pool, on } => {
+            mailbox::switch_files(&cluster()?, pool.0, on).await?;
             context.reload_open_pool().await;
             return Ok(ServerValue::Settings(AllSettings::of(&cluster()?, pool.0).await?).into());
         }

@@ -33,6 +33,12 @@ impl Ledger {
                 // Ignore a non-owner's commit instead of rejecting it, since earlier releases accept it.
                 if self.member(me).is_some_and(|person| person.role == Role::Owner) {
                     self.mailbox_since = on.then(|| self.mailbox_since.unwrap_or(now));
+                    self.mailbox_files_since.take_if(|_| !on);
+                }
+            }
+            act @ Action::Invite { .. } if let Some(on) = act.mailbox_files_setting() => {
+                if self.member(me).is_some_and(|person| person.role == Role::Owner) && self.mailbox_since.is_some() {
+                    self.mailbox_files_since = on.then(|| self.mailbox_files_since.unwrap_or(now));
                 }
             }
             act @ Action::Invite { .. } if let Some(allowed) = act.relay_setting() => {

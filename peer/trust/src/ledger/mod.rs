@@ -23,7 +23,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 
 pub use self::votes::{Outcome, Proposal};
 use crate::account::AccountKey;
-use crate::action::{Action, EntryPin, InviteId, MAILBOX_SETTING, RELAY_SETTING, Role, Rules};
+use crate::action::{Action, EntryPin, FILES_SETTING, InviteId, MAILBOX_SETTING, RELAY_SETTING, Role, Rules};
 use crate::commit::{Author, Commit, Head};
 use crate::identity::{DevicePublicKey, SigningContext};
 use crate::violation::RuleViolation;
@@ -151,6 +151,7 @@ pub struct Ledger {
     bytes: u64,
     rules: Rules,
     mailbox_since: Option<LedgerTime>,
+    mailbox_files_since: Option<LedgerTime>,
     allows_relay: bool,
     people: BTreeMap<AccountId, Person>,
     owners: BTreeMap<DeviceId, AccountId>,
@@ -188,6 +189,7 @@ impl Ledger {
             bytes: 0,
             rules: Rules::default(),
             mailbox_since: None,
+            mailbox_files_since: None,
             allows_relay: true,
             people: BTreeMap::new(),
             owners: BTreeMap::new(),
@@ -354,6 +356,18 @@ impl Ledger {
     /// program makes such an invite, but earlier releases accept it, so the ledger cannot reject it.
     pub fn unblock_mailbox_setting(&self) -> Option<Action> {
         self.invites.contains_key(&MAILBOX_SETTING).then_some(Action::EndInvite(MAILBOX_SETTING))
+    }
+
+    /// Returns since when the mailbox holds files, if it does.
+    #[doc(hidden)]
+    pub fn mailbox_files_since(&self) -> Option<LedgerTime> {
+        self.mailbox_files_since
+    }
+
+    /// Like [`Ledger::unblock_mailbox_setting`], for [`Action::set_mailbox_files`].
+    #[doc(hidden)]
+    pub fn unblock_mailbox_files_setting(&self) -> Option<Action> {
+        self.invites.contains_key(&FILES_SETTING).then_some(Action::EndInvite(FILES_SETTING))
     }
 
     /// Returns whether the pool's links may go through a relay server.

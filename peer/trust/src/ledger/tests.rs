@@ -1,5 +1,7 @@
 //! Ledger tests. The cluster signs every forged commit here too, to show that a receipt proves only ordering.
 
+mod parcels;
+
 use rockpool_base::Rng;
 use rockpool_proto::limits::PROPOSAL_OPEN_MS;
 

@@ -13,6 +13,8 @@ mod chain;
 mod exchange;
 mod keys;
 mod moderation;
+#[doc(hidden)]
+pub mod parcels;
 mod store;
 mod unread;
 

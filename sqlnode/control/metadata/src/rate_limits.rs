@@ -58,10 +58,14 @@ pub(crate) enum CallKind {
     Unread,
     /// Managing Web Push subscriptions.
     Push,
+    /// An exchange about parcels.
+    Parcels,
+    /// Storing or fetching one part of a parcel.
+    ParcelPart,
 }
 
 /// For each kind of call: its description in error messages, a device's burst, and the time to regain one call.
-const RATE_LIMITS: [(CallKind, &str, u32, Duration); 20] = [
+const RATE_LIMITS: [(CallKind, &str, u32, Duration); 22] = [
     (CallKind::Any, "made so many requests", 1_000, Duration::from_millis(50)),
     (CallKind::LogIn, "logged in so often", 30, Duration::from_secs(60)),
     (CallKind::ConfirmLink, "tried so many codes", 10, Duration::from_secs(60)),
@@ -82,6 +86,8 @@ const RATE_LIMITS: [(CallKind, &str, u32, Duration); 20] = [
     (CallKind::Mailbox, "used the mailbox so often", 1_000, Duration::from_millis(200)),
     (CallKind::Unread, "counted unread messages so often", 200, Duration::from_secs(2)),
     (CallKind::Push, "changed its push subscriptions so often", 60, Duration::from_secs(30)),
+    (CallKind::Parcels, "asked for the mailbox's files so often", 1_000, Duration::from_millis(200)),
+    (CallKind::ParcelPart, "moved so much through the mailbox", 4_000, Duration::from_millis(10)),
 ];
 
 /// An account's rate limit, as a multiple of a device's.

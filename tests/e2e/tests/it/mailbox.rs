@@ -1,5 +1,7 @@
 //! End-to-end tests for members who are never online together: the mailbox, unread counts, Web Push and mirrors.
 
+mod parcels;
+
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, channel};

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
+use rockpool_device::api::queries::MailboxFiles;
 use rockpool_device::api::{DownloadState, ListedDownload, OfferView, Reply};
 use serde_json::json;
 
@@ -208,7 +209,22 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Checks rule 7 for each offer that a device lacks, once all have met and the downloads rest.
+    /// Sends files while nobody else is online. Another device then comes alone, and must get all that it shows as held.
+    pub(super) fn mail_files(&mut self, sender: Device, choice: usize) -> Result<()> {
+        self.close_all()?;
+        if self.open(sender, false)? {
+            self.use_files(sender, if choice.is_multiple_of(2) { Files::Resend } else { Files::SendWhisper }, choice)?;
+            self.world.wait(MOMENT * 4)?;
+            self.close(sender, false)?;
+        }
+        let others = (0..self.model.devices.len()).filter(|it| *it != sender && !self.model.is_out(*it));
+        let Some(reader) = pick(others, choice / 2) else { return Ok(()) };
+        self.open(reader, false)?;
+        self.world.wait(MOMENT * 4)?;
+        if self.look(reader)? { self.check_attachments(reader) } else { Ok(()) }
+    }
+
+    /// Checks rule 7 for each offer that a device lacks, once the downloads rest.
     pub(super) fn check_attachments(&mut self, device: Device) -> Result<()> {
         let downloads = self.downloads(device)?;
         for offer in self.sights[&device].offers.clone() {
@@ -239,9 +255,10 @@ impl Play<'_> {
         Ok(())
     }
 
-    /// Returns the files of an offer that its sender still has, or all if a mirror or an earlier check has fetched them.
+    /// Returns the files of an offer that its sender still has, or all if the mailbox or an earlier check has them.
     fn reachable_contents(&mut self, offer: &OfferView, tree: &disk::Tree) -> Result<BTreeSet<disk::Content>> {
-        let mut contents = BTreeSet::new();
+        let is_held = offer.marks.mailbox_files == Some(MailboxFiles::Held);
+        let mut contents = BTreeSet::from_iter(tree.values().copied().filter(|_| is_held));
         for device in Vec::from_iter(self.sights.keys().copied()) {
             let (holder, out) = (&self.model.devices[device], disk::read(&self.folder(device).join("out"), ""));
             if holder.id == offer.from.device_id && !holder.was_rolled_back {

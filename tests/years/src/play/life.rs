@@ -58,6 +58,13 @@ impl Play<'_> {
                     self.model.posts.iter_mut().filter(|_| !on).for_each(|post| post.mailed_to.clear());
                 }
             }
+            Life::MailboxFiles => {
+                let on = choice < 110;
+                self.model.has_mailbox |= self.change(Change::MailboxFiles { by: owner, on })? && on;
+                if choice < 70 && !is_hurried {
+                    self.mail_files(device, choice)?;
+                }
+            }
             Life::Relay => _ = self.change(Change::Relay { by: owner, on: choice < 60 })?,
             Life::Retention => {
                 self.model.has_had_retention |= self.change(Change::Retention { by: owner, on: choice < 90 })?

@@ -9,15 +9,19 @@ use parking_lot::Mutex;
 use rockpool_device::client::ClusterEvent;
 use rockpool_device::pool::{ClusterConnection, ClusterPort, ClusterReply};
 use rockpool_overlay::Tree;
-use rockpool_peer_core::{Call, CallError, CallHashes, CallId, Quota, StoredMessageCall, StoredMessageReply};
+use rockpool_peer_core::{
+    Call, CallError, CallHashes, CallId, ParcelCall, ParcelReply, Quota, StoredMessageCall, StoredMessageReply,
+};
 use rockpool_proto::DeviceId;
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster::Kind};
+use rockpool_trust::mailbox::parcels::{ParcelRules, erase};
 use rockpool_trust::mailbox::{PoolMailbox, retract_entry};
 use rockpool_trust::{Action, Author, Commit, InviteId, InviteKey, Ledger, LedgerReply, Sequencer};
 use tokio::sync::mpsc;
 
 use super::keys::{Clock, Keys};
 use super::mailbox::MailboxRows;
+use super::parcels::ParcelStore;
 use crate::world::{Change, DAY_MS, Device, KEEP_DAYS, NAMES, Person};
 
 struct Registered {
@@ -38,6 +42,7 @@ pub(super) struct Cluster {
     pub(super) commits: Vec<Commit>,
     group_info: Bytes,
     mailbox: MailboxRows,
+    parcels: ParcelStore,
     retention: Option<meta::Retention>,
     devices: BTreeMap<Device, Registered>,
     deleted_ms: BTreeMap<Person, u64>,
@@ -62,6 +67,7 @@ impl Cluster {
             commits,
             group_info,
             mailbox,
+            parcels: ParcelStore::default(),
             retention: None,
             devices,
             deleted_ms,
@@ -116,6 +122,12 @@ impl Cluster {
             Change::Leave(device) => self.commit(device, removal(self.devices[&device].person))?,
             Change::Remove { by, person } => self.commit(by, removal(person))?,
             Change::Mailbox { by, on } => self.commit(by, Action::set_mailbox(on))?,
+            Change::MailboxFiles { by, on } => {
+                if on && self.ledger.mailbox_since().is_none() {
+                    self.commit(by, Action::set_mailbox(true))?;
+                }
+                self.commit(by, Action::set_mailbox_files(on))?;
+            }
             Change::Relay { by, on } => self.commit(by, Action::set_relay(on))?,
             Change::Retention { on, .. } => {
                 let rule = meta::Retention { keep_seconds: KEEP_DAYS * DAY_MS / 1_000, since_us: micros(now_ms) };
@@ -316,6 +328,20 @@ impl Cluster {
         }
     }
 
+    fn serve_parcels(&mut self, device: Device, call: ParcelCall) -> Result<ParcelReply, CallError> {
+        let caller = self.roster.get(&device).map(|_| self.id_of(device)).ok_or(CallError::Unavailable)?;
+        let (now_ms, keep_ms) = (self.clock.now_ms(), self.retention.map(|rule| rule.keep_seconds * 1_000));
+        let rules = ParcelRules {
+            ledger: &self.ledger,
+            now_ms,
+            arrival_ms: now_ms,
+            keep_ms,
+            account_room: u64::MAX,
+            cluster_room: u64::MAX,
+        };
+        self.parcels.answer(&rules, caller, call)
+    }
+
     /// Serves the mailbox. Saved messages and notices are acknowledged and dropped; the pool simulation checks those.
     fn store(&mut self, caller: DeviceId, call: StoredMessageCall, hashes: &CallHashes) -> StoredMessageReply {
         match call {
@@ -329,6 +355,7 @@ impl Cluster {
             }
             StoredMessageCall::Retract(id) => {
                 let hash = hashes.subject.as_ref().map(|entry| entry.hash().0);
+                erase(&mut self.parcels.records, id.device, &(id.counter..=id.counter));
                 self.mailbox.retracted.insert((id.device, id.counter, hash));
                 retract_entry(&mut self.mailbox, id.device, id.counter, hash).expect("the mailbox reads its own rows");
                 StoredMessageReply::Done
@@ -346,6 +373,13 @@ fn micros(ms: u64) -> i64 {
 
 fn lost() -> ClusterEvent {
     ClusterEvent::Lost { text: "the cluster is down".into() }
+}
+
+fn delayed<T: Send + 'static>(reply: T) -> BoxFuture<'static, T> {
+    Box::pin(async move {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        reply
+    })
 }
 
 struct Port {
@@ -380,11 +414,11 @@ impl ClusterPort for Port {
         call: Call,
         hashes: CallHashes,
     ) -> BoxFuture<'static, Result<ClusterReply, CallError>> {
-        let reply = self.cluster.lock().answer(self.device, call, &hashes);
-        Box::pin(async move {
-            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-            reply
-        })
+        delayed(self.cluster.lock().answer(self.device, call, &hashes))
+    }
+
+    fn call_parcels(&self, call: ParcelCall) -> BoxFuture<'static, Result<ParcelReply, CallError>> {
+        delayed(self.cluster.lock().serve_parcels(self.device, call))
     }
 
     async fn close(self: Box<Self>) {}

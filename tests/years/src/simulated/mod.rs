@@ -4,6 +4,7 @@ mod cluster;
 mod keys;
 mod mailbox;
 mod network;
+mod parcels;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -185,7 +186,7 @@ impl World for Simulated<'_> {
     }
 
     fn query(&mut self, device: Device, query: &Query) -> Result<Answer> {
-        Ok(self.daemons.get(&device).ok_or_else(|| anyhow::anyhow!("d{device} is closed"))?.query(query)?)
+        Ok(self.daemons.get_mut(&device).ok_or_else(|| anyhow::anyhow!("d{device} is closed"))?.query(query)?)
     }
 
     fn request(&mut self, device: Device, request: &Value) -> Result<Option<Result<Reply, ApiError>>> {

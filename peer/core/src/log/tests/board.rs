@@ -79,7 +79,6 @@ fn random_session(rng: &mut Rng) -> (Session, BTreeMap<EntryId, Stroke>) {
                 for body in log.erasures_to_rewrite(&session.people, first_kept).into_iter().chain([text("room")]) {
                     session.write(n, body);
                 }
-                model.retain(|id, _| id.device != me || id.counter >= first_kept);
             }
             _ => drop(model.insert(session.write(n, Body::Stroke(sample_stroke(step))), sample_stroke(step))),
         }

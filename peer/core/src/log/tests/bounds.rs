@@ -33,7 +33,7 @@ fn extreme_counters_and_timestamps_are_harmless() {
     let end = u64::MAX - 1;
     let header = Header { previous: Some(hash), first_kept: end, ..Header::default() };
     let end = StoredEntry::write(&keys(1), POOL, end, header, text("the end"));
-    log.insert(&directory, end.clone(), 5_000);
+    log.insert_or_skip(&directory, end.clone(), 5_000, true);
     log.insert(&directory, end, 5_000);
     assert_eq!(ids(&log).iter().filter(|id| id.device == keys(1).device_id()).count(), 1);
 }
@@ -43,8 +43,8 @@ fn checkpoint_near_maximum_counter_does_not_panic() {
     for end in [u64::MAX, 1 << 62] {
         let header = Header { previous: Some(EntryHash([0; 32])), first_kept: end - 2, ..Header::default() };
         let sent = StoredEntry::write(&keys(1), POOL, end - 1, header, text("early")).to_wire();
-        let inserted =
-            StoredEntry::from_wire(POOL, sent).map(|entry| empty_log(2).insert(&directory(&[1, 2]), entry, 0));
+        let inserted = StoredEntry::from_wire(POOL, sent)
+            .map(|entry| empty_log(2).insert_or_skip(&directory(&[1, 2]), entry, 0, true));
         assert_eq!(matches!(inserted, Ok(InsertOutcome::Early)), end < u64::MAX);
     }
 }
@@ -52,6 +52,7 @@ fn checkpoint_near_maximum_counter_does_not_panic() {
 #[test]
 fn retracting_nonexistent_entries_uses_bounded_memory() {
     let (mut log, directory, mut previous) = (empty_log(2), directory(&[1, 2]), None);
+    log.quota.archive_bytes = 10_000;
     for counter in 1..3_000 {
         let time = HybridTime { ms: counter, counter: 0 };
         let header = Header { previous, time, first_kept: counter, ..Header::default() };
@@ -75,7 +76,7 @@ fn single_account_directory() -> Directory {
 fn enforces_device_and_account_storage_quotas() {
     let (directory, mut disk) = (single_account_directory(), Memory::default());
     let mut log = open_log(9, &disk);
-    log.quota = LogQuota { device_bytes: 10_000, account_bytes: 15_000 };
+    log.quota = LogQuota { device_bytes: 10_000, account_bytes: 15_000, archive_bytes: 0 };
     for n in [1, 2] {
         let entries = text_chain(n, 40);
         let taken = entries.iter().take_while(|entry| {
@@ -103,7 +104,7 @@ fn enforces_device_and_account_storage_quotas() {
 #[test]
 fn honest_device_checkpoints_before_exceeding_its_quota() {
     let directory = single_account_directory();
-    let quota = LogQuota { device_bytes: 40_000, account_bytes: 80_000 };
+    let quota = LogQuota { device_bytes: 40_000, account_bytes: 80_000, archive_bytes: 0 };
     let (mut mine, mut theirs) = (empty_log(1), empty_log(9));
     (mine.quota, theirs.quota) = (quota, quota);
     let other = text_chain(2, 1).remove(0);
@@ -131,9 +132,46 @@ fn honest_device_checkpoints_before_exceeding_its_quota() {
     let (device, mut next) = (keys(1).device_id(), 1);
     while next <= theirs.chain_length(device) {
         for entry in theirs.read_entry_page(device, next, u64::MAX) {
-            newcomer.insert(&directory, StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(), 5_000);
+            newcomer.insert_or_skip(&directory, StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(), 5_000, true);
         }
         next = newcomer.chain_length(device) + 1;
     }
     assert!(newcomer.is_retracted(&directory, other.id));
+}
+
+#[test]
+fn history_outlasts_checkpoints_up_to_the_limit_of_the_archive() {
+    let (directory, device, mut disk) = (directory(&[1, 2, 3]), keys(1).device_id(), Memory::default());
+    let quota = LogQuota { device_bytes: 40_000, account_bytes: 80_000, archive_bytes: 500_000 };
+    let (mut mine, mut of_earlier_release) = (open_log(1, &disk), empty_log(2));
+    of_earlier_release.quota = LogQuota { archive_bytes: 0, ..quota };
+    for kept in [500..=500, 550..=750] {
+        let mut newcomer = empty_log(3);
+        (mine.quota, newcomer.quota) = (quota, quota);
+        for _ in 0..500 {
+            assert!(mine.checkpoint_if_near_quota(&directory).is_empty());
+            let entry = (*mine.append(&keys(1), &directory, 5_000, text("hello"))).clone();
+            // A checkpoint that is pushed while the newcomer is far behind must not make it skip the archive.
+            if entry.header.first_kept > 300 {
+                assert!(matches!(newcomer.insert(&directory, entry.clone(), 5_000), InsertOutcome::Early));
+            }
+            assert!(matches!(of_earlier_release.insert(&directory, entry, 5_000), InsertOutcome::Entries(_)));
+        }
+        write_pending_batch(&mut mine, &mut disk);
+        let charge = mine.quota_bytes_used(device);
+        mine = open_log(1, &disk);
+        assert_eq!([&mine, &of_earlier_release].map(|log| log.quota_bytes_used(device)), [charge; 2]);
+        assert!(kept.contains(&ids(&mine).len()), "{}", ids(&mine).len());
+        for _ in 0..20 {
+            for entry in mine.read_entry_page(device, newcomer.chain_length(device) + 1, u64::MAX) {
+                newcomer.insert_or_skip(
+                    &directory,
+                    StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(),
+                    5_000,
+                    true,
+                );
+            }
+        }
+        assert_eq!(ids(&newcomer), ids(&mine));
+    }
 }

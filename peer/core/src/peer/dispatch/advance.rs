@@ -7,7 +7,7 @@ use crate::peer::broadcasting::Broadcasting;
 use crate::peer::connections::{ConnectionChange, ConnectionContext, Connections};
 use crate::peer::conversation::Conversation;
 use crate::peer::delivery::DeliveryMarks;
-use crate::peer::mailbox::Mailbox;
+use crate::peer::mailbox::{Mailbox, Parcels};
 use crate::peer::misbehaviour::ReportContext;
 use crate::peer::replication::Replication;
 use crate::peer::sender::sender;
@@ -65,6 +65,7 @@ impl Peer {
             self.send_ledger_updates();
             has_progressed |= self.with_replication(Replication::flush);
             has_progressed |= self.with_transfers(Transfers::flush);
+            has_progressed |= self.serve_from_parcels();
             has_progressed |= self.update_tunnels();
             if !has_progressed {
                 break;
@@ -102,6 +103,7 @@ impl Peer {
         // The mailbox reports our chain heads only while no write is pending, so it comes after the write. It may ask
         // the ledger for a new key.
         self.with_mailbox(Mailbox::advance);
+        self.with_parcels(Parcels::advance);
         self.with_ledger(LedgerState::send_due_call);
         self.with_connections(|connections, ctx| connections.notes.flush(ctx));
         // Report presence last, because reporting resets the presence-changed flag, which the update of the "may have
@@ -155,7 +157,8 @@ impl Peer {
         if self.with_write_queue(WriteQueue::check_own_chain) {
             self.replace_displaced_entries();
             self.with_transfers(Transfers::resume_recovered_offers);
-            if self.replication.sync.has_caught_up()
+            let is_alone = self.membership.roster().nodes().all(|node| node.device == self.local.id);
+            if (self.replication.sync.has_caught_up() || (is_alone && self.mailbox.reported_heads().is_some()))
                 && let Some(vouch) = self.witness.poll_vouch(self.now.time, &self.membership, &self.log)
             {
                 // If the queue is full, the entry is queued again after the next start.
@@ -199,6 +202,7 @@ impl Peer {
             self.delivery.handle_rewind(first);
             self.stored_messages.handle_rewind(first);
             self.mailbox.handle_rewind(first);
+            self.parcels.handle_rewind(&mut self.log, first);
             self.with_transfers(|transfers, ctx| transfers.handle_rewind(ctx, first));
         }
         if let Some(entry) = adopted {
@@ -257,6 +261,7 @@ impl Peer {
             Timer::BoardCompaction => self.whiteboard.poll_timeout(),
             Timer::StoredMessages => self.stored_messages.poll_timeout(),
             Timer::Mailbox => self.mailbox.poll_timeout(),
+            Timer::Parcels => self.parcels.poll_timeout(),
             Timer::Reports => self.reports.poll_timeout(online),
             // Retention has no state besides its timer, which `advance` sets.
             Timer::Retention => self.timers.get(timer),

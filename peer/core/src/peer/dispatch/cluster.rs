@@ -24,6 +24,7 @@ impl Peer {
         self.connections.signalling.handle_attached(epoch);
         self.stored_messages.handle_cluster_connected();
         self.mailbox.poll_now(now);
+        self.parcels.poll_now(now);
         if self.membership.attach(now) {
             self.outbox.event(Event::ClusterReachable(true));
         }
@@ -92,6 +93,7 @@ impl Peer {
         if let Some(reply) = self.with_mailbox(|mailbox, ctx| mailbox.accept_reply(ctx, id, result)) {
             self.apply_commit_effects();
             let entries = self.with_mailbox(|mailbox, ctx| mailbox.finish_call(ctx, reply));
+            self.parcels.invalidate();
             self.release_vouched(&entries);
             if self.mailbox.take_has_left_news() {
                 self.connections.notes.announce_news();

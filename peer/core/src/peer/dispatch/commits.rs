@@ -45,6 +45,7 @@ impl Peer {
         if !records.is_empty() || !keys.is_empty() {
             self.stored_messages.handle_ledger_change();
             self.mailbox.poll_now(self.now.time);
+            self.parcels.poll_now(self.now.time);
         }
         if !records.is_empty() {
             records.into_iter().for_each(|record| self.log.put_record(record));

@@ -7,7 +7,7 @@ use crate::peer::broadcasting::{BroadcastContext, Broadcasting};
 use crate::peer::connections::{ConnectionContext, Connections};
 use crate::peer::conversation::Conversation;
 use crate::peer::delivery::{DeliveryContext, DeliveryMarks};
-use crate::peer::mailbox::{Mailbox, MailboxContext};
+use crate::peer::mailbox::{Mailbox, MailboxContext, ParcelContext, Parcels};
 use crate::peer::replication::{Replication, ReplicationContext};
 use crate::peer::sender::sender;
 use crate::peer::stored_messages::{StoredMessageContext, StoredMessages};
@@ -113,6 +113,13 @@ impl Peer {
         let Peer { now, local, membership, log, replication, write_queue, outbox, mailbox, .. } = self;
         let is_durable = write_queue.is_durable();
         step(mailbox, &mut MailboxContext { now: *now, local, membership, log, replication, is_durable, outbox })
+    }
+
+    pub(super) fn with_parcels<T>(&mut self, step: impl FnOnce(&mut Parcels, &mut ParcelContext<'_>) -> T) -> T {
+        let Peer { now, local, membership, log, replication, outbox, mailbox, links, transfers, .. } = self;
+        let is_durable = self.write_queue.is_durable();
+        let base = MailboxContext { now: *now, local, membership, log, replication, is_durable, outbox };
+        step(&mut self.parcels, &mut ParcelContext { base, mailbox, links, transfers })
     }
 
     pub(super) fn with_stored_messages<T>(

@@ -56,6 +56,7 @@ impl Peer {
         let conversation = Conversation { membership: &self.membership, log: &self.log };
         self.stored_messages.handle_readable_entry(conversation, entry);
         self.delivery.handle_readable_entry(&self.log, entry);
+        self.parcels.handle_entry(self.now.time, &self.membership, entry);
         if directory.invalid_since_ms(id.device).is_some() {
             self.witness.invalidate();
         }

@@ -7,5 +7,6 @@ mod commits;
 mod contexts;
 mod entries;
 mod frames;
+mod parcels;
 mod signals;
 mod tunnels;

@@ -5,6 +5,7 @@ use rockpool_proto::DeviceId;
 use crate::api::outbox::Outbox;
 use crate::common::local_device::LocalDevice;
 use crate::common::time::Now;
+use crate::entry::EntryId;
 use crate::log::MessageLog;
 use crate::peer::membership::Membership;
 use crate::peer::replication::Replication;
@@ -22,6 +23,14 @@ pub(in crate::peer) struct MailboxContext<'a> {
 }
 
 impl MailboxContext<'_> {
+    /// Returns whether an offer is known to have ended. One that has not arrived, or cannot be read yet, has not.
+    pub(super) fn is_ended(&self, offer: EntryId) -> bool {
+        match self.log.offer(offer) {
+            Some(_) => self.log.is_withdrawn(self.membership.directory(), offer),
+            None => self.log.is_retracted(self.membership.directory(), offer) || self.log.is_past_retention(offer),
+        }
+    }
+
     pub(super) fn own_counter(&self) -> u64 {
         self.log.have_of(self.local.id)
     }

@@ -13,6 +13,7 @@ mod context;
 mod entries;
 mod keys;
 mod own_chain;
+mod parcels;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use rockpool_trust::{EntryPin, Ledger};
 pub(super) use self::context::MailboxContext;
 use self::context::device_id;
 use self::own_chain::OwnChainRecovery;
+pub(super) use self::parcels::{ParcelContext, Parcels};
 use super::delivery::MailboxProgress;
 use super::membership::Membership;
 use crate::api::call::{Call, CallError, CallId, CallReply};
@@ -100,6 +102,8 @@ pub(super) struct Mailbox {
     held: Option<HeldRange>,
     /// Whether any call has ended, even with an error.
     has_called: bool,
+    /// Each device's own head, unless the last reply suggests that more entries wait.
+    reported_heads: Option<Vec<EntryRef>>,
     recovery: OwnChainRecovery,
     delivered_counter: u64,
     /// What the last reply said, until the delivery marks take it.
@@ -133,6 +137,7 @@ impl Mailbox {
             is_busy: false,
             held: None,
             has_called: false,
+            reported_heads: None,
             recovery: OwnChainRecovery::default(),
             delivered_counter: 0,
             progress: None,
@@ -161,6 +166,17 @@ impl Mailbox {
 
     pub(super) fn is_busy(&self) -> bool {
         self.is_busy
+    }
+
+    /// Returns each device's own head, once this device has all that the mailbox can give it.
+    pub(super) fn reported_heads(&self) -> Option<&[EntryRef]> {
+        self.reported_heads.as_deref()
+    }
+
+    /// Polls at once, because entries from elsewhere may connect to those that the mailbox holds.
+    pub(super) fn handle_history(&mut self, now: Time) {
+        self.reported_heads = None;
+        self.poll_now(now);
     }
 
     /// Returns whether the first reply is still to come, which may bring entries of ours that we lack.
@@ -372,6 +388,7 @@ impl Mailbox {
         self.has_left_news |= (had_entries && has_moved) || concerns_keys;
 
         let has_fetched = has_stalled || !inserted.entries.is_empty() || self.recovery.is_running();
+        self.reported_heads = (!has_fetched && !reply.more).then(|| reply.reported_heads.clone());
         if has_fetched || !self.wrapped_keys.is_empty() || !self.received_epochs.is_empty() {
             self.poll_at = now;
         } else if !reply.more {

@@ -25,7 +25,7 @@ use crate::api::event::Warning;
 use crate::api::outbox::Outbox;
 use crate::common::local_device::LocalDevice;
 use crate::common::record::View;
-use crate::common::time::Time;
+use crate::common::time::{Now, Time};
 use crate::compat::protocol::may_receive_format_1;
 use crate::entry::{EntryError, EntryId, Kind, StoredEntry};
 use crate::log::absence::Absence;
@@ -38,6 +38,8 @@ use crate::roster::Directory;
 
 /// The limit on accepted entry bytes, per authoring account.
 const ENTRY_RATE: Rate = Rate::per_second(LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX);
+/// The bytes of an account's entries from before the pool was opened that do not count towards that limit.
+const BACKLOG_BYTES_MAX: u64 = 1 << 30;
 /// The maximum number of entries scanned to find the visible message before a given entry. The scan is bounded because
 /// a client could write only invisible entries.
 const GAP_SEARCH_MAX: usize = 1_000;
@@ -90,20 +92,24 @@ pub(super) struct Replication {
     pub(super) unknown_authors: UnknownAuthors,
     entry_rate: Rate,
     limiter: RateLimiter<AccountId>,
+    opened_ms: u64,
+    backlog_bytes: BTreeMap<AccountId, u64>,
     warned: BTreeSet<(DeviceId, ChainProblem)>,
     /// When each unresolved fork was first seen.
     forks_since: BTreeMap<DeviceId, Time>,
 }
 
 impl Replication {
-    pub(super) fn open(now: Time, local: &LocalDevice, view: &dyn View) -> Replication {
+    pub(super) fn open(now: Now, local: &LocalDevice, view: &dyn View) -> Replication {
         Replication {
             pool: local.pool,
             sync: LogSync::default(),
-            missed: MissedMessages::open(now, view),
+            missed: MissedMessages::open(now.time, view),
             unknown_authors: UnknownAuthors::new(local.seed.derive_rng("calls")),
             entry_rate: ENTRY_RATE,
             limiter: RateLimiter::default(),
+            opened_ms: now.wall_ms,
+            backlog_bytes: BTreeMap::new(),
             warned: BTreeSet::new(),
             forks_since: BTreeMap::new(),
         }
@@ -143,7 +149,8 @@ impl Replication {
             }
         }
         let mut devices = directory.members().flat_map(|member| &member.devices).map(|device| device.key.device_id());
-        before.next().is_none() && devices.any(|device| log.chain_length(device) == 0 && lacks_entries(device))
+        before.next().is_none()
+            && (log.is_excerpt || devices.any(|device| log.chain_length(device) == 0 && lacks_entries(device)))
     }
 
     // ---- Links, members and timers -----------------------------------------------------------------------------------
@@ -298,7 +305,13 @@ impl Replication {
         self.forks_since.retain(|device, _| ctx.log.fork(*device).is_some());
         for entry in &accepted.entries {
             if let Some(author) = ctx.directory.member_of(entry.id.device) {
-                self.limiter.take(ctx.now, author.account, self.entry_rate, entry.wire_bytes() as u64);
+                let (backlog, bytes) =
+                    (self.backlog_bytes.entry(author.account).or_default(), entry.wire_bytes() as u64);
+                if answers.is_some() && entry.header.wall_ms < self.opened_ms && *backlog < BACKLOG_BYTES_MAX {
+                    *backlog += bytes;
+                } else {
+                    self.limiter.take(ctx.now, author.account, self.entry_rate, bytes);
+                }
             }
         }
         accepted
@@ -367,7 +380,8 @@ impl Replication {
         }
         let own = (id.device == ctx.log.local_device_id()).then(|| entry.clone());
         let (is_replacement, pin) = (entry.is_replacement(), entry.pin());
-        let outcome = ctx.log.insert(ctx.directory, entry, ctx.sender.now.wall_ms);
+        let is_next = accepted.answers == Some(id.device) && self.sync.awaits_next_entries(from, id.device);
+        let outcome = ctx.log.insert_or_skip(ctx.directory, entry, ctx.sender.now.wall_ms, is_next);
         ctx.log.record_answer(from, id);
         if ctx.log.find_pinned(pin) == Some(id) {
             ctx.log.weigh_late_entry(id, from, self.sync.claimed_by(from, id.device));
@@ -528,7 +542,7 @@ mod tests {
     #[test]
     fn author_over_the_rate_limit_waits_until_the_bucket_refills() {
         let (mut f, entries) = (Fixture::new(), written_by(BOB, [text("one"), text("two")]));
-        let mut replication = Replication::open(f.now.time, &f.local, &EmptyView);
+        let mut replication = Replication::open(f.now, &f.local, &EmptyView);
         replication.set_entry_rate(Rate::per_second(10, 100));
         assert_eq!(accept(&mut f, &mut replication, &entries[..1]), 1);
         assert_eq!(accept(&mut f, &mut replication, &entries[1..]), 0);
@@ -539,7 +553,7 @@ mod tests {
     #[test]
     fn request_during_the_wait_for_ledger_heads_is_answered_after_it() {
         let (mut f, bob) = (Fixture::with_ledger(), device(BOB));
-        let mut replication = Replication::open(f.now.time, &f.local, &EmptyView);
+        let mut replication = Replication::open(f.now, &f.local, &EmptyView);
         let linked_at = f.now.time;
         f.membership.authority_mut().update(|ledger| ledger.link_up(linked_at, bob));
         replication.sync.link_up(linked_at, bob, &f.log);
@@ -557,7 +571,7 @@ mod tests {
     #[test]
     fn forked_chain_is_warned_of_once() {
         let mut f = Fixture::new();
-        let mut replication = Replication::open(f.now.time, &f.local, &EmptyView);
+        let mut replication = Replication::open(f.now, &f.local, &EmptyView);
         let accepted = ["a", "b", "c"].map(|it| accept(&mut f, &mut replication, &written_by(BOB, [text(it)])));
         assert_eq!(accepted, [1, 0, 0]);
         assert!(matches!(f.events()[..], [Event::Warning(Warning::Equivocation(_))]));

@@ -16,7 +16,8 @@ use super::records::{NoticeRecords, NoticeState};
 use crate::api::event::Event;
 use crate::api::outbox::Outbox;
 use crate::api::stored_messages::{Notice, NoticeReason, StoredNotice};
-use crate::entry::{Body, EntryId, Kind, StoredEntry};
+use crate::entry::{Body, EntryId, FileOffer, Kind, StoredEntry};
+use crate::mentions::mentioned_accounts;
 use crate::peer::conversation::Conversation;
 
 /// The notices that the cluster stores for this account, and those not yet reported to the user.
@@ -89,7 +90,9 @@ impl Inbox {
     ) -> Option<Notice> {
         let (id, text) = match reason {
             NoticeReason::Tagged => match self.mention(conversation, id) {
-                Some(entry) => (id, current_text(conversation, &entry)),
+                Some(entry) => {
+                    (id, current_text(conversation, &entry).or_else(|| current_caption(conversation, &entry)))
+                }
                 // The cluster has dropped its copy, and the message has not arrived.
                 None if !self.copies.contains_key(&id)
                     && conversation.log.kind(id).is_none()
@@ -122,12 +125,12 @@ impl Inbox {
         let copy = self.decrypted_copy(conversation, id);
         let is_other = |entry: &StoredEntry| copy.as_ref().is_some_and(|copy| copy.hash() != entry.hash());
         let may_mention = |entry: &Arc<StoredEntry>| match entry.body {
-            Body::Text(_) => is_mentioned_in(conversation, entry),
-            _ => entry.kind == Kind::Text && !is_other(entry),
+            Body::Text(_) | Body::FileOffer(_) => is_mentioned_in(conversation, entry),
+            _ => matches!(entry.kind, Kind::Text | Kind::FileOffer) && !is_other(entry),
         };
         let entries = conversation.log.entry(id).into_iter().chain(copy.clone()).filter(may_mention);
         let entries = entries.filter(|entry| !is_replaced(entry) && !is_retracted(conversation, entry.pin()));
-        entries.min_by_key(|entry| !matches!(entry.body, Body::Text(_)))
+        entries.min_by_key(|entry| !matches!(entry.body, Body::Text(_) | Body::FileOffer(_)))
     }
 
     /// Returns the pinned announcements that have not been reported, unless their text will never be readable here.
@@ -224,7 +227,7 @@ impl Inbox {
                 continue;
             };
             let is_late = directory.invalid_since_ms(id.device).is_some_and(|since| copy.header.time.ms > since);
-            if is_late || copy.kind != Kind::Text || copy.verify(&author.key).is_err() {
+            if is_late || !matches!(copy.kind, Kind::Text | Kind::FileOffer) || copy.verify(&author.key).is_err() {
                 continue;
             }
             self.copies.insert(id, copy);
@@ -286,11 +289,18 @@ impl Inbox {
 }
 
 /// Returns the accounts that a public message mentions.
-pub(super) fn mentions_of(entry: &StoredEntry) -> &[AccountId] {
+pub(super) fn mentions_of(conversation: Conversation<'_>, entry: &StoredEntry) -> Vec<AccountId> {
     match &entry.body {
-        Body::Text(text) if entry.kind == Kind::Text => &text.tagged,
-        _ => &[],
+        Body::Text(text) if entry.kind == Kind::Text => text.tagged.clone(),
+        Body::FileOffer(FileOffer { preview: Some(preview), .. }) if entry.kind == Kind::FileOffer => {
+            mentioned_accounts(conversation.membership.directory(), preview.caption())
+        }
+        _ => Vec::new(),
     }
+}
+
+fn current_caption(conversation: Conversation<'_>, entry: &StoredEntry) -> Option<String> {
+    conversation.log.offer_as_message(conversation.membership.directory(), entry).map(|message| message.text.text)
 }
 
 /// Returns a message's current text, with edits applied.
@@ -325,7 +335,7 @@ fn is_retracted(conversation: Conversation<'_>, pin: EntryPin) -> bool {
 
 fn is_mentioned_in(conversation: Conversation<'_>, entry: &StoredEntry) -> bool {
     let me = conversation.membership.directory().member_of(conversation.membership.me());
-    me.is_some_and(|me| mentions_of(entry).contains(&me.account))
+    me.is_some_and(|me| mentions_of(conversation, entry).contains(&me.account))
         && !conversation.membership.is_own_account(entry.id.device)
 }
 

@@ -279,7 +279,7 @@ impl StoredMessages {
     ) -> Result<Option<Reply>, Refusal> {
         let own = ctx.conversation.log.entry(id).filter(|_| ctx.conversation.membership.is_own_account(id.device));
         let entry = own.ok_or(Refusal::NotFound("message of yours"))?;
-        let absent = ctx.absent_among(mentions_of(&entry));
+        let absent = ctx.absent_among(&mentions_of(ctx.conversation, &entry));
         if absent.is_empty() {
             return Ok(Some(Reply::Enclosed(absent)));
         }
@@ -327,7 +327,7 @@ impl StoredMessages {
         {
             self.records.add_request(PendingRequest::Retract(target), entry.id.counter, Vec::new());
         }
-        let absent = ctx.absent_among(mentions_of(entry));
+        let absent = ctx.absent_among(&mentions_of(ctx.conversation, entry));
         if !absent.is_empty() && self.records.request_count() < DEPOSITS_PER_ACCOUNT_MAX {
             self.records.add_request(PendingRequest::Notify(entry.id), entry.id.counter, absent);
         }

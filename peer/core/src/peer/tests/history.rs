@@ -3,7 +3,7 @@
 use super::world::World;
 use crate::*;
 
-/// `make history` runs this with 100,000 messages; those beyond the burst allowance arrive at the rate limit.
+/// `make history` runs this with 100,000 messages.
 #[test]
 #[allow(clippy::disallowed_methods)] // The variable configures the test, not the state machine.
 fn a_late_device_gets_a_long_history_although_one_source_leaves() {
@@ -25,6 +25,8 @@ fn a_late_device_gets_a_long_history_although_one_source_leaves() {
     // short history.
     let delay_us = std::mem::replace(&mut world.delay_us, 1_000_000);
     world.start(2);
+    // What was written before is not held up by the limit on floods.
+    world.nodes[2].peer.as_mut().unwrap().replication.set_entry_rate(rockpool_base::Rate::per_second(1_000, 1));
     world.run_until(limit_us, World::all_linked);
     world.run_for(1_000_000);
     world.delay_us = delay_us;
@@ -32,8 +34,14 @@ fn a_late_device_gets_a_long_history_although_one_source_leaves() {
     let sent = [0, 1].map(|node| world.nodes[node].sent_bytes - before[node]);
     assert!(sent.iter().all(|bytes| 10 * bytes > sent[0] + sent[1]), "both sources must have sent a share: {sent:?}");
     assert!(!has(2, count)(&world));
+    let newest = |world: &mut World| {
+        let read = |peer: &Peer| Some(peer.message(peer.log().before(None).next()?)?.text.text);
+        world.nodes[2].peer.as_mut().unwrap().read_recent(read).flatten()
+    };
+    assert_eq!(newest(&mut world).as_ref(), said.last());
     world.kill(0);
     world.run_until(limit_us, has(2, count));
+    assert_eq!(newest(&mut world), None);
     println!("{count} messages in {} simulated seconds", (world.now_us - began_us) / 1_000_000);
 
     assert!(world.visible_texts(2) == said, "all are there, in order");

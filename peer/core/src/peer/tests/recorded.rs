@@ -167,6 +167,8 @@ fn check_golden_file(recorded: &str) {
     let mut directory = Directory::default();
     World::new(0, &[1, 2]).members().into_iter().for_each(|member| directory.put(member));
     let mut log = MessageLog::open(POOL, DeviceId([9; 16]), RestoredState::default().view, &directory, 0);
+    // So that the recorded checkpoint takes effect.
+    log.quota.archive_bytes = 0;
     let (mut frames, mut bulk, mut opened) = (0, Vec::new(), Vec::new());
     for line in recorded.lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {

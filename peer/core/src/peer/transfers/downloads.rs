@@ -8,6 +8,7 @@ use rockpool_proto::DeviceId;
 use rockpool_trust::Misbehaviour;
 
 use super::context::TransferContext;
+use super::mailed::{self, MAILBOX, MailedFiles};
 use super::routes::{RELAY_REQUEST_EVERY, RelayRoutes};
 use super::swarms::Swarms;
 use crate::api::event::Event;
@@ -50,6 +51,7 @@ pub(crate) struct Downloads {
     pub(super) is_sharing: bool,
     /// The running downloads of offers to the whole pool. Only these join swarms and ask for relays.
     public: BTreeSet<DownloadId>,
+    pub(in crate::peer) mailed: MailedFiles,
     pub(super) swarms: Swarms,
     pub(super) routes: RelayRoutes,
     /// When the downloads' need for relays is next reviewed.
@@ -102,6 +104,18 @@ impl Downloads {
 
     pub(crate) fn is_waiting(&self, root: Root) -> bool {
         self.of_root(root).any(|download| download.needs_seeders() && download.is_waiting())
+    }
+
+    /// Returns the offers whose downloads have no seeder: for a while, unless no other device is present.
+    pub(crate) fn stranded(&self, now: Time, is_alone: bool) -> impl Iterator<Item = EntryId> {
+        let waiting =
+            self.needing_seeders().filter(move |(.., it)| it.is_waiting() && (is_alone || it.is_starved(now)));
+        waiting.map(|(_, offer, _)| offer)
+    }
+
+    /// Returns a value that changes when a download starts or ends.
+    pub(crate) fn revision(&self) -> (u64, usize) {
+        (self.last_id, self.running.len())
     }
 
     /// Returns whether a download needs files that `author` has whispered.
@@ -284,6 +298,9 @@ impl Downloads {
             if is_whispered && is_open && links.tunnels.is_open(offer.device) {
                 seeders.insert(offer.device, Holding::Whole);
             }
+            if is_open && self.mailed.serves(ctx.log, *offer, root) {
+                seeders.insert(MAILBOX, mailed::HOLDING);
+            }
             if !is_open && !self.announced.values().any(seeds_it) {
                 download.handle_withdrawn();
             }
@@ -462,6 +479,7 @@ impl Downloads {
         let has_acted = !actions.is_empty();
         for (id, offer, action) in actions {
             match action {
+                DownloadAction::Frame(MAILBOX, frame) => self.mailed.frames.push_back(frame),
                 DownloadAction::Frame(device, frame) => ctx.sender.send(device, frame),
                 DownloadAction::Files(command) => ctx.sender.outbox.push(Output::Files(command)),
                 DownloadAction::Event(event) => {

@@ -9,12 +9,14 @@
 //! | `routes`, `relaying` | finding relays, and being one |
 //! | `serving` | whether a request is answered from a whole copy, a download or a relay |
 //! | `uploads` | the upload limit, and who fetches what |
+//! | `mailed` | the mailbox as a seeder |
 //! | `file_times` | modification times |
 
 mod assignments;
 mod context;
 mod downloads;
 mod file_times;
+mod mailed;
 mod relaying;
 mod routes;
 mod search;
@@ -32,6 +34,7 @@ use rockpool_proto::limits::FILE_OFFER_NAME_CHARS_MAX;
 
 pub(super) use self::context::TransferContext;
 use self::downloads::Downloads;
+pub(super) use self::mailed::MAILBOX;
 use self::relaying::{RelayContext, Relaying};
 pub(super) use self::search::SearchContext;
 use self::search::SeederSearches;
@@ -48,6 +51,7 @@ use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient, StoredEntry};
 use crate::log::MessageLog;
 use crate::transfer::manifest::Manifest;
+use crate::transfer::rate_limit::RateLimit;
 use crate::transfer::{DownloadId, DownloadJournal, ReadFailure, Root, Ticket};
 
 /// This device's file offers, seeding and downloads.
@@ -204,6 +208,12 @@ impl Transfers {
         }
     }
 
+    pub(super) fn handle_changed_source(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
+        for offer in self.seeding.stop_changed(ctx, root) {
+            self.withdraw_changed_offer(ctx, offer);
+        }
+    }
+
     /// Withdraws one of our offers whose source files are missing or changed.
     fn withdraw_changed_offer(&mut self, ctx: &mut TransferContext<'_>, offer: EntryId) {
         ctx.sender.outbox.warn(Warning::OwnSourceChanged { offer });
@@ -292,6 +302,14 @@ impl Transfers {
         self.seeding.uploads.list(now, |device| links.is_linked(device) || links.tunnels.is_open(device))
     }
 
+    pub(super) fn upload_limit(&mut self) -> &mut RateLimit {
+        &mut self.seeding.uploads.limit
+    }
+
+    pub(super) fn next_ticket(&mut self) -> Ticket {
+        self.downloads.counters_mut().next_ticket()
+    }
+
     pub(super) fn upload_timeout(&self) -> Option<Time> {
         self.seeding.uploads.limit.poll_timeout()
     }
@@ -361,7 +379,9 @@ impl Transfers {
             |id: EntryId| log.kind(id) == Some(Kind::FileOffer) && self.downloads.has_disclaimed(id.device, root);
         let offers_it = |device| offers.iter().any(|id| id.device == device && !is_disclaimed(*id));
         let others = links.linked().filter(|device| self.downloads.has_announced(*device, root) || offers_it(*device));
-        usize::from(self.seeding.serves_whole(root)) + others.count()
+        // The mailbox is no second copy, since it lets go of what this device has.
+        let is_mailed = offers.iter().any(|id| self.downloads.mailed.offers.contains(id));
+        usize::from(self.seeding.serves_whole(root) || is_mailed) + others.count()
     }
 
     /// Turns the pending work of the seeder and the downloads into outputs, and starts to seed completed downloads.

@@ -71,8 +71,18 @@ impl Seeding {
         self.public.contains(&root)
     }
 
-    pub(super) fn serves_whole(&self, root: Root) -> bool {
+    pub(crate) fn serves_whole(&self, root: Root) -> bool {
         self.serves(root) && !self.incomplete.contains(&root)
+    }
+
+    /// Returns an offer's manifest, if this device has all its files and would serve them to its readers.
+    pub(crate) fn whole_copy(&self, log: &MessageLog, offer: EntryId) -> Option<&Arc<Manifest>> {
+        let root = log.offer(offer)?.manifest_root;
+        let is_served = match log.kind(offer)? {
+            Kind::FileOffer => self.seeds_publicly(root),
+            _ => self.holds_files_of(log, offer),
+        };
+        self.seeder.manifest(root).filter(|_| is_served && self.serves_whole(root))
     }
 
     /// Returns the held files that the download of an offer may copy.
@@ -338,13 +348,18 @@ impl Seeding {
             }
             ReadOutcome::Failed { device, request, root, failure: ReadFailure::SourceChanged } => {
                 ctx.sender.send(device, Frame::RangesRefused { request, reason: RefusedReason::SourceChanged });
-                self.downloaded.remove(&root);
-                self.whispered.remove(&root);
-                self.stop_serving(ctx, root, RefusedReason::SourceChanged);
-                return self.offers_of(root).collect();
+                return self.stop_changed(ctx, root);
             }
         }
         Vec::new()
+    }
+
+    /// Stops serving content whose files have changed, and returns our offers of it.
+    pub(super) fn stop_changed(&mut self, ctx: &mut TransferContext<'_>, root: Root) -> Vec<EntryId> {
+        self.downloaded.remove(&root);
+        self.whispered.remove(&root);
+        self.stop_serving(ctx, root, RefusedReason::SourceChanged);
+        self.offers_of(root).collect()
     }
 
     /// Returns whether a device may download `root`, or learn that we have it.

@@ -95,6 +95,7 @@ impl MailboxStore for MailboxRows<'_, '_> {
     }
 
     fn delete_entry_notice(&mut self, author: DeviceId, counter: u64, hash: Option<EntryHash>) -> Result<(), DbError> {
+        super::parcels::erase(self.tx, self.pool, author, &(counter..=counter))?;
         // An announcement is pinned by the ledger, so only a vote deletes it.
         let sql = "SELECT entry FROM meta.deposits \
                    WHERE pool_id = $1 AND device_id = $2 AND counter = $3 AND left_by IS NOT NULL";
@@ -143,7 +144,7 @@ fn authors_in_doubt(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<Ve
     tx.query(sql, &[uuid(&pool.0), time(restore.at_us)])?.iter().map(|row| row.uuid(0).map(DeviceId)).collect()
 }
 
-fn retention_ms(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<u64>, DbError> {
+pub(super) fn retention_ms(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<u64>, DbError> {
     let sql = "SELECT keep_seconds FROM meta.pools WHERE pool_id = $1 AND keep_seconds IS NOT NULL";
     tx.query_opt(sql, &[uuid(&pool.0)])?.map(|row| Ok(row.count(0)?.saturating_mul(1_000))).transpose()
 }
@@ -157,7 +158,7 @@ pub(crate) fn must_be_able_to_date(tx: &Tx<'_>) -> Result<(), DbError> {
     Ok(())
 }
 
-fn to_db_error(error: MailboxError<DbError>) -> DbError {
+pub(super) fn to_db_error(error: MailboxError<DbError>) -> DbError {
     match error {
         MailboxError::Invalid(why) => {
             Refusal::new(RefusalKind::Invalid, format!("The mailbox refuses the request: {why}.")).into()
@@ -175,11 +176,13 @@ pub(crate) fn has_records(tx: &mut Tx<'_>, pool: PoolId) -> Result<bool, DbError
 
 /// Deletes what a pool's mailbox may no longer hold, after a change of its ledger or its retention.
 pub(crate) fn prune(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<(), DbError> {
+    super::parcels::prune(tx, pool, ledger)?;
     if has_records(tx, pool)? { with_mailbox(tx, pool, ledger, |mailbox| mailbox.prune()) } else { Ok(()) }
 }
 
 /// Deletes the encrypted body of a retracted entry.
 pub(super) fn retract(tx: &mut Tx<'_>, Retraction { id, hash, .. }: Retraction) -> Result<(), DbError> {
+    super::parcels::erase(tx, id.pool, id.device, &(id.counter..=id.counter))?;
     let mut rows = MailboxRows { tx, pool: id.pool };
     rockpool_trust::mailbox::retract_entry(&mut rows, id.device, id.counter, hash).map_err(to_db_error)
 }
@@ -207,7 +210,9 @@ pub(crate) fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), 
     for device in tx.query("SELECT device_id FROM meta.devices WHERE account_id = $1", &[uuid(&account.0)])? {
         let device = DeviceId(device.uuid(0)?);
         for pool in tx.query("SELECT pool_id FROM meta.mailbox_devices WHERE device_id = $1", &[uuid(&device.0)])? {
-            let mut rows = MailboxRows { tx, pool: PoolId(pool.uuid(0)?) };
+            let pool = PoolId(pool.uuid(0)?);
+            super::parcels::erase(tx, pool, device, &(0..=u64::MAX))?;
+            let mut rows = MailboxRows { tx, pool };
             rows.delete_entries(device, 0, u64::MAX)?;
             rows.put_device(device, None)?;
             rows.put_usage(device, 0)?;
@@ -218,11 +223,12 @@ pub(crate) fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), 
 
 /// Prunes every mailbox, each in a transaction of its own. A failure in one does not keep the others from expiring.
 pub(super) async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
+    let entries = "SELECT pool_id FROM meta.mailbox_devices WHERE pool_id > $1 ORDER BY pool_id LIMIT 1";
     let (ledgers, mut after, mut outcome) = (LedgerCache::default(), PoolId([0; 16]), Ok(()));
     loop {
         let next = database.transaction(|tx| {
-            let sql = "SELECT pool_id FROM meta.mailbox_devices WHERE pool_id > $1 ORDER BY pool_id LIMIT 1";
-            tx.query_opt(sql, &[uuid(&after.0)])?.map(|row| row.uuid(0)).transpose()
+            let mut next = |sql| tx.query_opt(sql, &[uuid(&after.0)])?.map(|row| row.uuid(0)).transpose();
+            Ok(next(entries)?.into_iter().chain(next(super::parcels::NEXT_POOL)?).min())
         });
         let Some(pool) = next.await?.map(PoolId) else { return outcome };
         let pruned = database.transaction(|tx| {

@@ -51,28 +51,40 @@ fn sum(rows: &[Row]) -> Result<u64, DbError> {
     rows.iter().map(|row| row.count(0)).sum()
 }
 
+/// The queries that sum a table's bytes, pool by pool.
+#[derive(Clone, Copy)]
+pub(crate) struct SumQueries {
+    pub(super) next_pools: &'static str,
+    pub(super) bytes_in_range: &'static str,
+}
+
+pub(crate) const SUM_QUERIES: SumQueries = SumQueries {
+    next_pools: "SELECT pool_id FROM meta.mailbox_usage WHERE pool_id > $1 ORDER BY pool_id LIMIT 1000",
+    bytes_in_range: "SELECT bytes FROM meta.mailbox_usage WHERE pool_id > $1 AND pool_id <= $2",
+};
+
 /// Sums all rows, in small transactions.
-async fn total(database: &dyn Backend) -> Result<u64, DbError> {
+async fn total(database: &dyn Backend, queries: SumQueries) -> Result<u64, DbError> {
     let (mut total, mut after) = (0, [0; 16]);
     loop {
-        let page = database.transaction(|tx| sum_page(tx, &after)).await?;
+        let page = database.transaction(|tx| sum_page(tx, queries, &after)).await?;
         let Some((bytes, last)) = page else { return Ok(total) };
         (total, after) = (total + bytes, last);
     }
 }
 
 /// Returns the bytes of some pools that follow `after`, and the last of these pools.
-fn sum_page(tx: &mut Tx<'_>, after: &[u8; 16]) -> Result<Option<(u64, [u8; 16])>, DbError> {
-    let sql = "SELECT pool_id FROM meta.mailbox_usage WHERE pool_id > $1 ORDER BY pool_id LIMIT 1000";
-    let Some(last) = tx.query(sql, &[uuid(after)])?.pop() else { return Ok(None) };
+fn sum_page(tx: &mut Tx<'_>, queries: SumQueries, after: &[u8; 16]) -> Result<Option<(u64, [u8; 16])>, DbError> {
+    let Some(last) = tx.query(queries.next_pools, &[uuid(after)])?.pop() else { return Ok(None) };
     // The limit may fall within a pool's rows, so it only chooses the range.
-    let (sql, last) = ("SELECT bytes FROM meta.mailbox_usage WHERE pool_id > $1 AND pool_id <= $2", last.uuid(0)?);
-    Ok(Some((sum(&tx.query(sql, &[uuid(after), uuid(&last)])?)?, last)))
+    let last = last.uuid(0)?;
+    Ok(Some((sum(&tx.query(queries.bytes_in_range, &[uuid(after), uuid(&last)])?)?, last)))
 }
 
 /// The operator's limit on all mailboxes together, with one node's estimate of their size.
 pub(crate) struct ClusterQuota {
-    limit_bytes: u64,
+    pub(crate) limit_bytes: u64,
+    queries: SumQueries,
     /// The time and the result of the last sum.
     counted: Mutex<Option<(i64, u64)>>,
     /// What this node has stored since that sum began.
@@ -81,13 +93,13 @@ pub(crate) struct ClusterQuota {
 
 impl Default for ClusterQuota {
     fn default() -> Self {
-        ClusterQuota::new(MAILBOXES_BYTES_DEFAULT)
+        ClusterQuota::new(MAILBOXES_BYTES_DEFAULT, SUM_QUERIES)
     }
 }
 
 impl ClusterQuota {
-    pub(crate) fn new(limit_bytes: u64) -> Self {
-        ClusterQuota { limit_bytes, counted: Mutex::new(None), added_bytes: AtomicU64::new(0) }
+    pub(crate) fn new(limit_bytes: u64, queries: SumQueries) -> Self {
+        ClusterQuota { limit_bytes, queries, counted: Mutex::new(None), added_bytes: AtomicU64::new(0) }
     }
 
     /// Returns the bytes that may still be stored.
@@ -101,7 +113,7 @@ impl ClusterQuota {
         {
             return Ok(self.limit_bytes.saturating_sub(bytes + added));
         }
-        let bytes = total(database).await?;
+        let bytes = total(database, self.queries).await?;
         *counted = Some((now_us, bytes));
         let added_meanwhile = self.added_bytes.fetch_sub(added, Ordering::Relaxed) - added;
         Ok(self.limit_bytes.saturating_sub(bytes + added_meanwhile))

@@ -17,6 +17,7 @@
 //!   stored_messages               saved messages, notices and announcements
 //!   retractions, held_retractions deletes a retracted message's copies, at once or when a restored pool's wait ends
 //!   mailbox, push_subscriptions   encrypted entries for absent devices, and the browsers to wake for them
+//!   parcels                       the records of the files and history that wait in mailboxes
 //!   mailbox_usage                 the mailboxes' sizes, for the quotas that span pools
 //!   orphans                       deletes rows that a node of an earlier release left behind
 //!   pinned_authorities            which devices have followed a rotation of the cluster's CA
@@ -51,6 +52,7 @@ pub(crate) mod mailbox_usage;
 pub mod membership;
 pub mod model;
 mod orphans;
+pub(crate) mod parcels;
 pub(crate) mod passkeys;
 pub(crate) mod passwords;
 pub(crate) mod pictures;

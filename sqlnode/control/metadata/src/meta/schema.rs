@@ -442,6 +442,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::audit::AUDIT_TABLES,
     super::mailbox::TABLES,
     super::mailbox_usage::TABLES,
+    super::parcels::TABLES,
     super::push_subscriptions::TABLES,
 ];
 

@@ -34,7 +34,7 @@ impl Ledgers for Services {
         let sequencer = &self.shared.sequencer;
         let act = request.commit.as_ref().map(Commit::act);
         // No link brings such a commit if its author has not opened the pool, or is cut off.
-        let is_setting = act.is_some_and(|act| act.mailbox_setting().or(act.relay_setting()).is_some());
+        let is_setting = act.is_some_and(|act| act.setting().is_some());
         let exchanged = self.database().transaction(|tx| {
             must_belong(tx, pool, caller.account)?;
             let now_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
@@ -64,7 +64,7 @@ impl Ledgers for Services {
                 if is_setting {
                     accounts::touch_pool(tx, pool)?;
                 }
-                if commit.act().mailbox_setting().is_some() || !changes.is_empty() {
+                if is_setting || !changes.is_empty() {
                     mailbox::prune(tx, pool, &ledger)?;
                 }
             }
@@ -143,7 +143,7 @@ fn waits_with_the_account(tx: &mut Tx<'_>, pool: PoolId, caller: &Caller, commit
         }
         Action::Remove { account, .. } => role_of(tx, pool, *account)?.is_some() && accounts::is_active(tx, *account)?,
         Action::SetRole(..) | Action::SetKey(_) | Action::Propose(_) => true,
-        action => action.mailbox_setting().or(action.relay_setting()) == Some(false),
+        action => action.setting() == Some(false),
     };
     Ok(shuts_out || unlinked_devices::is_unlinked(tx, caller.device)?)
 }

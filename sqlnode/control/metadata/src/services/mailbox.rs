@@ -64,7 +64,7 @@ impl Mailbox for Services {
 impl Services {
     /// Limits the bytes in all mailboxes of the cluster.
     pub fn with_mailbox_limit(self, bytes: u64) -> Self {
-        Self { mailbox_quota: Arc::new(ClusterQuota::new(bytes)), ..self }
+        Self { mailbox_quota: Arc::new(ClusterQuota::new(bytes, mailbox_usage::SUM_QUERIES)), ..self }
     }
 
     fn count_unread(&self, tx: &mut Tx<'_>, caller: &Caller, pool: PoolId) -> Result<wire::PoolUnread, DbError> {

@@ -3,7 +3,7 @@
 //! ```text
 //!   accounts, auth, devices, pools, info    one file each: validate, one or two transactions, reply
 //!   links, recovery, passkeys, profiles     logins without a password; `passwordless` has their shared code
-//!   mailbox, push                           entries for absent devices, and Web Push to wake them
+//!   mailbox, parcels, push                  entries and files for absent devices, and Web Push to wake them
 //!   relay                                   who may use the relay; the calls for pipes and between nodes
 //!   resync                                  takes back from devices what a restore has lost
 //!   login_throttle, sign_ups                rate limits on password guesses and on new accounts
@@ -25,6 +25,7 @@ mod ledgers;
 mod links;
 mod login_throttle;
 mod mailbox;
+mod parcels;
 mod passkeys;
 mod passwordless;
 mod pictures;
@@ -44,6 +45,7 @@ use std::sync::Arc;
 use rockpool_proto::internal::meta::v1::kept_server::KeptServer;
 use rockpool_proto::internal::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::internal::meta::v1::mailbox_server::MailboxServer;
+use rockpool_proto::internal::meta::v1::parcels_server::ParcelsServer;
 use rockpool_proto::internal::meta::v1::relay_server::RelayServer;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::accounts_server::AccountsServer;
@@ -81,6 +83,8 @@ use crate::meta::secrets::Challenger;
 use crate::meta::session_tickets::TicketCipher;
 use crate::rate_limits::CallKind;
 use crate::web_push::Pusher;
+#[doc(hidden)]
+pub use parcels::{PartStore, reconcile_parts};
 pub use passwordless::PasswordlessSettings;
 use sign_ups::SignUps;
 
@@ -94,6 +98,7 @@ pub struct Services {
     passwordless: Arc<PasswordlessSettings>,
     pusher: Option<Arc<Pusher>>,
     mailbox_quota: Arc<ClusterQuota>,
+    parcels: Option<Arc<parcels::ParcelStorage>>,
     sign_up_setting: Option<SignUpRule>,
 }
 
@@ -128,6 +133,7 @@ impl Services {
             passwordless: Arc::default(),
             pusher: None,
             mailbox_quota: Arc::default(),
+            parcels: None,
             shared: Arc::new(Shared {
                 database: Box::new(database),
                 challenger,
@@ -165,6 +171,7 @@ impl Services {
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(MailboxServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(ParcelsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PushServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ResyncServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

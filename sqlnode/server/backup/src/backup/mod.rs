@@ -57,6 +57,8 @@ pub use restore_point::{RestorePoint, Source, verify_scheduled};
 pub use schedule::{BackupNode, Schedule, ScheduleState, request_full_backup, restart_backup_history, run_schedule};
 pub use service::BackupService;
 pub use status::BackupStatus;
+#[doc(hidden)]
+pub use storage::ParcelParts;
 pub use storage::{Destination, Storage};
 pub use take::{backups_client, take_backup};
 pub use time::{RestoreTime, format_time, unix_us};

@@ -3,6 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::LazyLock;
 
+use rockpool_database::memory::parse_bytes;
 use rockpool_metadata::meta::model::SignUpRule;
 
 use super::access::{self, AccessConfig};
@@ -14,13 +15,16 @@ use super::{Config, SETTINGS, Setting};
 pub struct NodeConfig {
     pub released: Config,
     pub access: AccessConfig,
+    /// The folder or bucket for the mailboxes' parcels, and the limit on their size.
+    pub mailbox_files_store: Option<String>,
+    pub mailbox_files_disk: Option<u64>,
 }
 
 impl From<Config> for NodeConfig {
     fn from(released: Config) -> Self {
         let sign_ups = Some(released.sign_ups).filter(|rule| *rule != SignUpRule::default());
         let access = AccessConfig { sign_ups, is_stun_off: released.stun.is_none(), ..AccessConfig::default() };
-        NodeConfig { released, access }
+        NodeConfig { released, access, ..NodeConfig::default() }
     }
 }
 
@@ -37,6 +41,37 @@ impl DerefMut for NodeConfig {
         &mut self.released
     }
 }
+
+/// Each with the setting that it is listed after.
+const MAILBOX_SETTINGS: [(&str, NodeSetting); 2] = [
+    (
+        "mailbox_disk",
+        NodeSetting::new(
+            "mailbox_files_store",
+            "PLACE",
+            "Where mailboxes hold files: a folder or s3://BUCKET/PREFIX that all nodes of this cluster share, and no \
+             other cluster [default: the data folder, while there is one node]",
+            |config, value| {
+                config.mailbox_files_store = Some(value.to_owned());
+                Ok(())
+            },
+        ),
+    ),
+    (
+        "mailbox_files_store",
+        NodeSetting::new(
+            "mailbox_files_disk",
+            "SIZE",
+            "Space for the files in all mailboxes, or off; an account gets a quarter, up to 2GB; the same on all nodes \
+             [default: 8GB]",
+            |config, value| {
+                let bytes = if value.eq_ignore_ascii_case("off") { Some(0) } else { parse_bytes(value) };
+                config.mailbox_files_disk = Some(bytes.ok_or("a size such as 50GB, or off, is expected")? as u64);
+                Ok(())
+            },
+        ),
+    ),
+];
 
 /// The definition of one setting. The fields are those of [`Setting`].
 #[derive(Debug)]
@@ -76,7 +111,7 @@ impl NodeSetting {
                 setter: Setter::Released(set),
             };
             let mut all = Vec::from_iter(SETTINGS.iter().map(convert));
-            for (neighbour, setting) in access::SETTINGS {
+            for (neighbour, setting) in access::SETTINGS.into_iter().chain(MAILBOX_SETTINGS) {
                 let at = all.iter().position(|it| it.key == neighbour).expect("the neighbour is listed");
                 if setting.key == neighbour { all[at] = setting } else { all.insert(at + 1, setting) }
             }

@@ -11,7 +11,7 @@ use crate::backup::FILE_BYTES_MAX;
 /// The suffix of a file that is still being written.
 pub(crate) const TEMPORARY_SUFFIX: &str = ".tmp";
 
-fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub(super) fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         other => other.map(Some),

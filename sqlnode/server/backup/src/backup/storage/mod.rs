@@ -1,4 +1,4 @@
-//! The files of backups, in a folder or a bucket. A file is written once, and read whole.
+//! The files of backups and mailboxes, in a folder or a bucket. A file is written once, and read whole.
 
 mod bucket;
 mod credentials;
@@ -6,6 +6,7 @@ mod destination;
 mod folder;
 mod http;
 mod listing;
+mod parcel_parts;
 
 use std::path::PathBuf;
 
@@ -17,6 +18,7 @@ use super::error::{MISSING_FILE_MESSAGE, backup_error, io_error};
 pub use destination::Destination;
 pub(super) use folder::TEMPORARY_SUFFIX;
 pub(super) use listing::Listing;
+pub use parcel_parts::ParcelParts;
 
 /// One folder, or one prefix of a bucket.
 #[derive(Clone)]

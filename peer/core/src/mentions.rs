@@ -1,15 +1,14 @@
 //! Finds the `@names` in a message, and the members that they stand for.
 //!
-//! Only the author's device does this. The message stores the accounts, so devices need not agree on the rules.
+//! A text stores the accounts, so devices need not agree on the rules. A caption has no room for them, so each device
+//! resolves it.
 
 use std::collections::BTreeSet;
 
-use rockpool_peer_core::{EntryId, Peer};
 use rockpool_proto::AccountId;
 use rockpool_text::{caseless, fold, is_unspaced_script};
 
-use super::naming::is_guest;
-use crate::api::MessageView;
+use crate::roster::{Directory, Member};
 
 /// The characters after an `@` that are compared. Enough for the longest name in decomposed form.
 const NAME_CHARS_MAX: usize = 256;
@@ -34,10 +33,14 @@ impl<T> Name<T> {
     }
 }
 
-fn names_in_pool(peer: &Peer) -> Vec<Name<AccountId>> {
+pub fn is_guest(member: &Member) -> bool {
+    member.login_name.strip_prefix("guest-").is_some_and(|id| id == &member.account.to_string()[..8])
+}
+
+fn names_in_pool(directory: &Directory) -> Vec<Name<AccountId>> {
     let mut names = Vec::new();
-    for member in peer.directory().members() {
-        let current = Some(member.account).filter(|account| peer.directory().belongs(*account));
+    for member in directory.members() {
+        let current = Some(member.account).filter(|account| directory.belongs(*account));
         names.push(Name::new(&member.login_name, true, current));
         if current.is_some() {
             names.push(Name::new(&member.display_name, false, current.filter(|_| is_guest(member))));
@@ -47,19 +50,15 @@ fn names_in_pool(peer: &Peer) -> Vec<Name<AccountId>> {
 }
 
 /// Returns the members that a text mentions.
-pub(super) fn mentioned_accounts(peer: &Peer, text: &str) -> Vec<AccountId> {
+pub fn mentioned_accounts(directory: &Directory, text: &str) -> Vec<AccountId> {
     let mut signs = after_signs(text).peekable();
-    let names = signs.peek().map(|_| names_in_pool(peer)).unwrap_or_default();
+    let names = signs.peek().map(|_| names_in_pool(directory)).unwrap_or_default();
     BTreeSet::from_iter(signs.filter_map(|at| resolve(&text[at..], &names))).into_iter().collect()
 }
 
-/// Adds the `@names` that a message's text has but that did not mention anybody, as those that an edit has added.
-pub(super) fn note_unmatched(peer: &Peer, id: EntryId, mut view: MessageView) -> MessageView {
-    if after_signs(&view.text).next().is_some() {
-        let tagged = peer.message(id).map(|message| message.text.tagged).unwrap_or_default();
-        view.marks.unmatched_mentions = unmatched(&view.text, &names_in_pool(peer), &tagged);
-    }
-    view
+/// Returns the `@names` that a text has but that did not mention anybody, as those that an edit has added.
+pub fn unmatched_names(directory: &Directory, text: &str, tagged: &[AccountId]) -> Vec<String> {
+    after_signs(text).next().map(|_| unmatched(text, &names_in_pool(directory), tagged)).unwrap_or_default()
 }
 
 fn unmatched<T: Copy + PartialEq>(text: &str, names: &[Name<T>], tagged: &[T]) -> Vec<String> {

@@ -1,0 +1,195 @@
+//! Files and history that wait in the mailbox.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use rockpool_e2e::{Device, files, wait_until};
+use serde_json::Value;
+
+use super::{DEADLINE, Fixture, POOL, text};
+
+const HELD: &str = "meta.parcels WHERE bytes > 0";
+
+fn arg(path: &Path) -> &str {
+    path.to_str().expect("the temporary folder's name is UTF-8")
+}
+
+fn wait_for_state(device: &Device, name: &str, state: &str) -> Result<()> {
+    wait_until(&format!("{name} is {state} at {}", device.name), DEADLINE, || {
+        let offers = device.must(&["offers"]).ok()?;
+        offers.as_array()?.iter().any(|it| it["name"] == name && it["mailbox_files"] == state).then_some(())
+    })
+}
+
+impl Fixture {
+    fn with_files(node_flags: &[&str]) -> Result<Fixture> {
+        let fixture = Fixture::new("off", node_flags)?;
+        let settings = fixture.people[0].must(&["pool", "settings", POOL, "--mailbox-files", "on"])?;
+        assert!(settings["mailbox"] == true && settings["mailbox_files"] == true, "{settings}");
+        Ok(fixture)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    fn file(&self, name: &str, size: u64) -> Result<PathBuf> {
+        fs::create_dir_all(self.path(name).parent().context("a folder")?)?;
+        files::generate(&self.path(name), size, size).map(|()| self.path(name))
+    }
+
+    /// Runs `work` while the device alone has the pool open.
+    fn alone<T>(&self, device: &Device, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        let mut open = device.open(POOL)?;
+        let is_connected = || (device.must(&["status"]).ok()?["cluster_connected"] == true).then_some(());
+        wait_until("the cluster", DEADLINE, is_connected)?;
+        let outcome = work()?;
+        device.must(&["close"])?;
+        open.process.wait(DEADLINE)?;
+        self.wait_for_rows("meta.presence WHERE pool_id IS NOT NULL", 0).map(|()| outcome)
+    }
+
+    /// Sends a file with the command that `words` begin, and waits for its state in the mailbox.
+    fn mail(&self, device: &Device, words: &[&str], name: &str, state: &str) -> Result<Value> {
+        let offer = device.must(&[words, &[arg(&self.path(name))]].concat())?;
+        wait_for_state(device, name, state).map(|()| offer)
+    }
+
+    fn fetch(&self, device: &Device, name: &str) -> Result<PathBuf> {
+        let to = self.path(&format!("got-{}", device.name));
+        wait_for_state(device, name, "held")?;
+        device.must(&["get", name, "--to", arg(&to)]).map(|_| to.join(name))
+    }
+
+    fn parts(&self) -> Result<Vec<PathBuf>> {
+        let store = self.path("node/mailbox-files");
+        Ok(files::fingerprints(&store)?.into_keys().map(|path| store.join(path)).collect())
+    }
+}
+
+#[test]
+fn files_reach_members_who_are_never_online_together_and_then_leave_the_cluster() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let [ann, bob, cat] = &fixture.people;
+    assert_eq!(bob.run(&["pool", "settings", POOL, "--mailbox-files", "off", "--yes"])?.code, Some(4));
+    for (name, size) in [("a", 0), ("b", 9), ("c", 16_384), ("d", 16_385), ("sub/e", 2_500_000), ("sub/f", 70)] {
+        fixture.file(&format!("album/{name}"), size)?;
+    }
+    fs::write(fixture.path("album/zeros"), vec![0; 200_000])?;
+    fs::write(fixture.path("album/telltale"), "telltale ".repeat(9_000))?;
+    let secret = fixture.file("secret.txt", 50_000)?;
+    fixture.alone(ann, || {
+        fixture.mail(ann, &["whisper", "bob", "--file"], "secret.txt", "held")?;
+        // `close` waits for the upload.
+        ann.must(&["send", arg(&fixture.path("album")), "--caption", "for @cat"])
+    })?;
+    assert!(fixture.parts()?.len() > 20);
+    for part in fixture.parts()? {
+        assert!(!String::from_utf8_lossy(&fs::read(part)?).contains("telltale"));
+    }
+
+    let got = fixture.alone(cat, || {
+        let has_notice = || (cat.must(&["notices"]).ok()?["notices"][0]["text"] == "for @cat").then_some(());
+        wait_until("the caption's notice", DEADLINE, has_notice).and_then(|()| fixture.fetch(cat, "album"))
+    })?;
+    assert_eq!(files::fingerprints(&got)?, files::fingerprints(&fixture.path("album"))?);
+    assert_eq!(got.join("d").metadata()?.modified()?, fixture.path("album/d").metadata()?.modified()?);
+    fixture.alone(bob, || {
+        assert_eq!(files::hash(&fixture.fetch(bob, "secret.txt")?)?, files::hash(&secret)?);
+        fixture.fetch(bob, "album")
+    })?;
+    fixture.alone(ann, || Ok(()))?;
+    fixture.wait_for_rows(HELD, 0)?;
+    wait_until("an empty store", DEADLINE, || fixture.parts().ok()?.is_empty().then_some(()))
+}
+
+#[test]
+fn sender_hears_of_a_full_quota_and_ended_offers_make_room() -> Result<()> {
+    let fixture = Fixture::with_files(&["--mailbox-files-disk", "4MB"])?;
+    let [ann, bob, _] = &fixture.people;
+    for (name, size) in [("one.bin", 700_000), ("two.bin", 700_001), ("small.bin", 10), ("bobs.bin", 700_002)] {
+        fixture.file(name, size)?;
+    }
+    fs::File::create(fixture.path("huge.bin"))?.set_len(101 << 20)?;
+    let mut open = ann.open(POOL)?;
+    let one = fixture.mail(ann, &["send"], "one.bin", "held")?;
+    fixture.mail(ann, &["send"], "two.bin", "full")?;
+    open.wait_for("the warning", DEADLINE, |event| event.to_string().contains("your share of it has no room"))?;
+    let small = fixture.mail(ann, &["send"], "small.bin", "held")?;
+    fixture.mail(ann, &["send"], "huge.bin", "too_large")?;
+    ann.must(&["withdraw", &text(&one["id"])?])?;
+    ann.must(&["retract", &text(&small["message"])?])?;
+    wait_for_state(ann, "two.bin", "held")?;
+    ann.must(&["close"])?;
+    fixture.wait_for_rows(HELD, 1)?;
+    fixture.alone(bob, || fixture.mail(bob, &["send"], "bobs.bin", "held"))?;
+    ann.must(&["pool", "settings", POOL, "--mailbox-files", "off", "--yes"])?;
+    fixture.wait_for_rows(HELD, 0)
+}
+
+#[test]
+fn damaged_parcel_is_replaced_by_any_holder() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let [ann, bob, cat] = &fixture.people;
+    let (scan, to) = (fixture.file("scan.bin", 400_000)?, fixture.path("got-cat"));
+    fixture.alone(ann, || fixture.mail(ann, &["send"], "scan.bin", "held"))?;
+    fixture.alone(bob, || fixture.fetch(bob, "scan.bin"))?;
+    fs::write(fixture.parts()?.iter().find(|part| part.ends_with("1")).context("a part")?, "rot")?;
+    let mut get = fixture.alone(cat, || {
+        wait_for_state(cat, "scan.bin", "held")?;
+        let get = cat.command(&["get", "scan.bin", "--to", arg(&to)])?.spawn()?;
+        fixture.wait_for_rows(HELD, 0).map(|()| get)
+    })?;
+    get.wait()?;
+    fixture.alone(bob, || fixture.wait_for_rows(HELD, 1))?;
+    let hash = fixture.alone(cat, || wait_until("the file", DEADLINE, || files::hash(&to.join("scan.bin")).ok()))?;
+    assert_eq!(hash, files::hash(&scan)?);
+    Ok(())
+}
+
+#[test]
+fn history_of_a_revoked_device_reaches_its_successor_through_another_member() -> Result<()> {
+    let fixture = Fixture::new("on", &[])?;
+    let ([ann, bob, cat], said) = (&fixture.people, ["from the old phone", "psst"]);
+    fixture.visit(ann, &[], &[&["say", said[0]], &["whisper", "bob", said[1]]])?;
+    fixture.visit(bob, &said, &[])?;
+    fixture.visit(cat, &said[..1], &[])?;
+    fixture.wait_for_rows("meta.mailbox_entries", 0)?;
+    let new = Device::new(fixture.folder.path(), "new", &fixture.node.address()?)?;
+    new.link(ann)?;
+    new.must(&["device", "revoke", &text(&ann.must(&["whoami"])?["device_id"])?])?;
+    fixture.alone(&new, || {
+        let id = text(&new.must(&["whoami"])?["device_id"])?;
+        fixture.wait_for_rows(&format!("meta.parcels WHERE encode(record, 'hex') LIKE '%{id}%'"), 1)
+    })?;
+    fixture.alone(bob, || wait_until("a parcel", DEADLINE, || fixture.parts().ok()?.pop()))?;
+    let history = fixture.visit(&new, &said, &[&["history"]])?;
+    assert_eq!(history[0][0]["author"], "ann");
+    Ok(())
+}
+
+#[test]
+fn sender_fills_a_restored_cluster_again_and_hears_of_files_that_it_has_lost() -> Result<()> {
+    let mut fixture = Fixture::with_files(&[])?;
+    let ([ann, bob, _], backup) = (&fixture.people.clone(), fixture.path("backup"));
+    let names = ["before.bin", "after.bin", "gone.bin"];
+    names.iter().zip(50_000..).try_for_each(|(name, size)| fixture.file(name, size).map(drop))?;
+    fixture.alone(ann, || {
+        fixture.mail(ann, &["send"], names[0], "held")?;
+        assert!(fixture.node.run(&["backup", "--to", arg(&backup)])?.status.success());
+        names[1..].iter().try_for_each(|name| fixture.mail(ann, &["send"], name, "held").map(drop))
+    })?;
+    fixture.node.kill9()?;
+    fs::remove_dir_all(fixture.path("node"))?;
+    fs::remove_file(fixture.path(names[2]))?;
+    let restored = fixture.node.run(&["restore", "--from", arg(&backup)])?;
+    assert!(restored.status.success(), "{restored:?}");
+    fixture.node.start(None)?;
+    fixture.node.wait_ready()?;
+    fixture.wait_for_rows(HELD, 0)?;
+    fixture.alone(ann, || {
+        names.iter().zip(["held", "held", "unreadable"]).try_for_each(|(name, state)| wait_for_state(ann, name, state))
+    })?;
+    fixture.alone(bob, || names[..2].iter().try_for_each(|name| fixture.fetch(bob, name).map(drop)))
+}
