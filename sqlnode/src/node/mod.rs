@@ -263,7 +263,7 @@ impl Node {
             stopping: CancellationToken::new(),
             root_password,
             mailbox_disk: config.mailbox_disk,
-            mailbox_files_disk: config.mailbox_files_disk.unwrap_or(rockpool_proto::limits::PARCELS_BYTES_DEFAULT),
+            mailbox_files_disk: config.mailbox_files_disk,
             parcel_parts: Arc::new(
                 parcel_parts.unwrap_or_else(|| ParcelParts::in_data_folder(folder.path(), Arc::clone(&table))),
             ),

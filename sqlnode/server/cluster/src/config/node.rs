@@ -5,19 +5,27 @@ use std::sync::LazyLock;
 
 use rockpool_database::memory::parse_bytes;
 use rockpool_metadata::meta::model::SignUpRule;
+use rockpool_proto::limits::PARCELS_BYTES_DEFAULT;
 
 use super::access::{self, AccessConfig};
 use super::settings::{closest_setting, edit_distance, flag_name, has_flag, variable_name};
 use super::{Config, SETTINGS, Setting};
 
 /// All validated settings of `rockpool-node start`.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub released: Config,
     pub access: AccessConfig,
     /// The folder or bucket for the mailboxes' parcels, and the limit on their size.
     pub mailbox_files_store: Option<String>,
-    pub mailbox_files_disk: Option<u64>,
+    pub mailbox_files_disk: u64,
+}
+
+impl Default for NodeConfig {
+    fn default() -> Self {
+        let (released, access) = Default::default();
+        NodeConfig { released, access, mailbox_files_store: None, mailbox_files_disk: PARCELS_BYTES_DEFAULT }
+    }
 }
 
 impl From<Config> for NodeConfig {
@@ -66,7 +74,7 @@ const MAILBOX_SETTINGS: [(&str, NodeSetting); 2] = [
              [default: 8GB]",
             |config, value| {
                 let bytes = if value.eq_ignore_ascii_case("off") { Some(0) } else { parse_bytes(value) };
-                config.mailbox_files_disk = Some(bytes.ok_or("a size such as 50GB, or off, is expected")? as u64);
+                config.mailbox_files_disk = bytes.ok_or("a size such as 50GB, or off, is expected")? as u64;
                 Ok(())
             },
         ),
