@@ -33,6 +33,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("otlp", "http://127.0.0.1:4317"),
     ("sql_memory", "2GB"),
     ("passkey_origin", "https://chat.example.org"),
+    ("mailbox_files_store", "s3://example/mailbox-files"),
     ("push_services", "https://push.example.org"),
     ("sign_ups", "invited"),
     ("stun", "0.0.0.0:3478"),
