@@ -143,3 +143,18 @@ fn whispered_files_pass_through_a_member_that_learns_nothing_of_them() {
     assert!(matches!(world.peer(ANN).uploads(Time(world.now_us))[..], [(_, Upload { state: UploadState::Done, .. })]));
     assert!(world.reports.is_empty());
 }
+
+#[test]
+fn missing_file_holds_up_no_other_behind_a_relay() {
+    let (mut world, mut source) = (start_pool(), Source::new(&["a", "b", "c"].map(|name| (name, name.into()))));
+    source.missing_file = Some(1);
+    let (root, offer) = (source.manifest.root(), world.offer_files(ANN, source));
+    world.submit_command(ANN, Command::Transfer(TransferCommand::MarkIncomplete(root)));
+    world.run_for(SETTLE_US);
+    world.cut_links(ANN, BOB);
+    let download = world.start_download(BOB, offer);
+    world.run_until(SETTLE_US, |world| stored_bytes(world, BOB, download) == 2);
+    world.nodes[ANN].sources.get_mut(&root).unwrap().missing_file = None;
+    world.submit_command(ANN, Command::Transfer(TransferCommand::Announce(root)));
+    world.run_until(6 * SETTLE_US, |world| world.is_download_complete(BOB, download));
+}

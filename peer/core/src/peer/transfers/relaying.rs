@@ -294,7 +294,10 @@ impl Relayed {
 /// Returns the linked seeders of an offer, and the linked relays whose routes have room for one more.
 fn find_upstreams(ctx: &TransferContext<'_>, downloads: &Downloads, offer: EntryId, root: Root) -> Upstreams {
     let relays = downloads.routes.of(offer).filter(|(_, path)| path.len() < RELAYS_PER_ROUTE_MAX);
-    let seeders = downloads.announcers(root).map(|seeder| (seeder, Vec::new()));
+    // An author that has lost some files no longer announces the others.
+    let is_last_hope = downloads.announcers(root).next().is_none() && downloads.has_disclaimed(offer.device, root);
+    let seeders =
+        downloads.announcers(root).chain(is_last_hope.then_some(offer.device)).map(|seeder| (seeder, Vec::new()));
     let all = relays.map(|(relay, path)| (*relay, path.clone())).chain(seeders);
     all.filter(|(device, _)| ctx.sender.links.carries_bulk(*device)).collect()
 }
@@ -308,6 +311,10 @@ fn execute_actions(ctx: &mut RelayContext<'_, '_>, relay: &mut Relay) -> bool {
             RelayAction::Verify(ticket, pieces) => ctx.jobs.push_back(RangeJob::new(ticket, RangeWork::Verify(pieces))),
             RelayAction::Ready { client, request, pieces } => {
                 ctx.seeding.seeder.queue_relayed(client, request, root, pieces)
+            }
+            RelayAction::Unreadable { client, request } => {
+                ctx.seeding.handle_cancel(client, request);
+                sender.send(client, Frame::RangesRefused { request, reason: RefusedReason::ReadFailed });
             }
             RelayAction::SentWrongBytes(device) => {
                 sender.reports.record_violation(sender.now.time, device, Misbehaviour::WrongBytes);

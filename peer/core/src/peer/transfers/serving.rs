@@ -142,6 +142,7 @@ impl Transfers {
 
     pub(in crate::peer) fn handle_refused(&mut self, now: Time, from: DeviceId, request: u32, reason: RefusedReason) {
         match self.relaying.relays().find(|relay| relay.owns_request(from, request)) {
+            Some(relay) if reason == RefusedReason::ReadFailed => relay.handle_failed_read(from, request),
             Some(relay) => relay.handle_failure(now, from),
             None => self.downloads.handle_refused(now, from, request, reason),
         }

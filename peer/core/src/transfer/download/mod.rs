@@ -523,7 +523,7 @@ impl Download {
                 self.unstored_bytes -= request.bytes;
                 self.picker.requeued.extend(request.ranges());
             }
-        } else if reason == RefusedReason::ReadFailed && seeder.holding == Holding::Whole {
+        } else if reason == RefusedReason::ReadFailed && seeder.holding.segments().is_none() {
             self.handle_failed_read(device, number, &mut counters.rate_limit);
         } else {
             seeder.back_off_long(now);

@@ -45,6 +45,11 @@ pub(crate) enum RelayAction {
         request: u32,
         pieces: Vec<ReadPiece>,
     },
+    /// The upstream cannot read a file of this client's request.
+    Unreadable {
+        client: DeviceId,
+        request: u32,
+    },
     /// This upstream provably sent wrong bytes.
     SentWrongBytes(DeviceId),
 }
@@ -65,6 +70,10 @@ pub(crate) struct Relay {
     upstreams: BTreeMap<DeviceId, SeederState>,
     clients: BTreeMap<DeviceId, Vec<Wanted>>,
     cache: Cache,
+    /// The files of refused requests. Each is requested alone, since a refusal names none.
+    suspects: BTreeSet<u32>,
+    /// The files that an upstream has refused alone.
+    refused: BTreeSet<(u32, DeviceId)>,
     verifying: BTreeMap<Ticket, (DeviceId, Vec<Arc<RelayedPiece>>)>,
     /// The cache's bound at the last call of `advance`, or `None` if anything has changed since.
     advanced_with: Option<u64>,
@@ -73,8 +82,8 @@ pub(crate) struct Relay {
 
 impl Relay {
     pub(crate) fn new(manifest: Arc<Manifest>) -> Relay {
-        let (paths, upstreams, clients, cache, verifying, actions) = Default::default();
-        Relay { manifest, paths, upstreams, clients, cache, verifying, advanced_with: None, actions }
+        let (paths, upstreams, clients, cache, suspects, refused, verifying, actions) = Default::default();
+        Relay { manifest, paths, upstreams, clients, cache, suspects, refused, verifying, advanced_with: None, actions }
     }
 
     pub(crate) fn manifest(&self) -> &Arc<Manifest> {
@@ -159,6 +168,27 @@ impl Relay {
     pub(crate) fn handle_failure(&mut self, now: Time, device: DeviceId) {
         self.upstreams.entry(device).and_modify(|upstream| upstream.back_off(now));
         self.cancel_requests_to(device);
+    }
+
+    /// Passes the seeders' failure to read a file on to the clients, which then ask for the other files.
+    pub(crate) fn handle_failed_read(&mut self, device: DeviceId, number: u32) {
+        let Some(upstream) = self.upstreams.get_mut(&device) else { return };
+        let Some(request) = upstream.requests.remove(&number) else { return };
+        upstream.failures = upstream.failures.saturating_add(1);
+        request.ranges().for_each(|key| self.cache.remove(key));
+        let files = BTreeSet::from_iter(request.ranges().map(|(file, _)| file));
+        let alone = files.first().copied().filter(|_| files.len() == 1);
+        self.refused.extend(alone.map(|file| (file, device)));
+        let mut seeders = self.upstreams.iter().filter(|(_, it)| it.is_working_seeder());
+        let is_lost = alone.is_some_and(|file| seeders.all(|(seeder, _)| self.refused.contains(&(file, *seeder))));
+        for (&client, wanted) in self.clients.iter_mut().filter(|_| is_lost) {
+            let failed = wanted.iter().filter(|it| !it.is_ready && files.contains(&it.piece.file));
+            let failed = BTreeSet::from_iter(failed.map(|it| it.request));
+            wanted.retain(|it| !failed.contains(&it.request));
+            self.actions.extend(failed.into_iter().map(|request| RelayAction::Unreadable { client, request }));
+        }
+        self.suspects.extend(files);
+        self.advanced_with = None;
     }
 
     fn ban(&mut self, device: DeviceId) {
@@ -309,12 +339,17 @@ impl Relay {
         counters: &mut TransferCounters,
     ) {
         let upstream = self.upstreams.get_mut(&from).expect("routes lead through known upstreams");
-        let mut missing = missing.into_iter();
+        let mut missing = missing.into_iter().peekable();
         while upstream.requests.len() < 2 * REQUESTS_IN_FLIGHT_MAX {
             // The pieces of one request must not overlap, or an honest reply would look like a wrong one.
-            let (mut pieces, mut bytes) = (BTreeMap::new(), 0);
+            let (mut pieces, mut bytes) = (BTreeMap::<(u32, u64), Key>::new(), 0);
             while bytes < REQUEST_BYTES_MAX && pieces.len() < PIECES_PER_REQUEST_MAX {
-                let Some(piece) = missing.next() else { break };
+                let may_join = |next: &ReadPiece| {
+                    pieces.keys().next().is_none_or(|&(file, _)| {
+                        file == next.file || ![file, next.file].iter().any(|it| self.suspects.contains(it))
+                    })
+                };
+                let Some(piece) = missing.next_if(may_join) else { break };
                 let fits = self.cache.bytes() + cost(&piece) <= bytes_max;
                 let first = (piece.file, piece.range.first);
                 let overlaps = pieces.range(..(piece.file, piece.range.end())).next_back();

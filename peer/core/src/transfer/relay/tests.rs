@@ -90,7 +90,7 @@ impl Scene {
                         );
                     }
                 }
-                Some(RelayAction::Frame(..)) => {}
+                Some(RelayAction::Frame(..) | RelayAction::Unreadable { .. }) => {}
                 Some(RelayAction::Verify(ticket, pieces)) => {
                     self.relay.handle_verified(ticket, verify(&pieces).is_ok())
                 }

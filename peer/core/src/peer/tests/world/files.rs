@@ -18,6 +18,7 @@ pub(crate) struct Source {
     outboards: BTreeMap<u32, Outboard>,
     /// Whether to corrupt the file bytes that are sent, without the state machine knowing.
     pub(crate) lies: bool,
+    pub(crate) missing_file: Option<u32>,
 }
 
 impl Source {
@@ -46,7 +47,7 @@ impl Source {
             builder.finish()
         };
         let outboards = (0..).zip(contents.iter().map(outboard)).collect();
-        Source { manifest, contents, outboards, lies: false }
+        Source { manifest, contents, outboards, lies: false, missing_file: None }
     }
 
     pub(crate) fn read(&self, range: &ReadRange) -> Result<Vec<Bytes>, ReadFailure> {
@@ -54,6 +55,9 @@ impl Source {
             range,
             |file| self.outboards.get(&file),
             |file, offset, buffer| {
+                if self.missing_file == Some(file) {
+                    return Err(ReadFailure::Failed("missing".into()));
+                }
                 let content = &self.contents[file as usize];
                 let offset = offset as usize;
                 let end = offset + buffer.len();
