@@ -67,7 +67,7 @@ impl OpenPool {
     pub(super) fn mailbox_uploads(&self) -> MailboxUploads {
         let (uploading, refused): (Vec<_>, Vec<_>) =
             self.peer().unmailed_offers().map(|(_, state)| state).partition(|state| *state == MailedState::Uploading);
-        let problem = refused.last().copied().map(MailboxFiles::from);
+        let problem = refused.into_iter().max_by_key(|state| *state != MailedState::Unreadable).map(MailboxFiles::from);
         MailboxUploads { uploading: uploading.len(), sent_parts: self.peer().mailed_part_count(), problem }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use rockpool_base::Backoff;
 use rockpool_proto::PoolId;
 use rockpool_proto::internal::meta::v1::{ParcelContent, ParcelPart, ParcelsRequest};
 use rockpool_seal::Key;
@@ -16,7 +17,7 @@ use crate::common::time::Time;
 const WINDOW_MAX: usize = 4;
 /// A part that takes longer shrinks the window, well before calls time out.
 const SLOW_PART: Duration = Duration::from_secs(3);
-const PAUSE_SECONDS_MAX: u64 = 60;
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// One upload of a parcel, with its key.
 #[derive(Clone, Debug)]
@@ -44,20 +45,20 @@ impl Sealed {
     }
 }
 
-/// Exponential backoff after failed calls.
+/// The failed calls in a row, and until when the next one waits.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+pub(super) struct Failures {
     pub(super) until: Option<Time>,
-    pub(super) failures: u32,
+    pub(super) count: u32,
 }
 
-impl Backoff {
+impl Failures {
     pub(super) fn record(&mut self, now: Time, has_worked: bool) {
         if has_worked {
-            self.failures = 0;
+            self.count = 0;
         } else if self.until.is_none() {
-            self.until = Some(now.after(Duration::from_secs(PAUSE_SECONDS_MAX.min(1 << self.failures.min(6)))));
-            self.failures = self.failures.saturating_add(1);
+            self.until = Some(now.after(BACKOFF.pause(self.count, 0)));
+            self.count = self.count.saturating_add(1);
         }
     }
 }
@@ -69,9 +70,9 @@ pub(super) struct Calls {
     pub(super) unsent: VecDeque<(u64, ParcelCall)>,
     in_flight: BTreeMap<u64, (Time, ParcelCall)>,
     window: usize,
-    pub(super) exchanges: Backoff,
-    pub(super) puts: Backoff,
-    pub(super) gets: Backoff,
+    pub(super) exchanges: Failures,
+    pub(super) puts: Failures,
+    pub(super) gets: Failures,
 }
 
 impl Calls {

@@ -174,7 +174,7 @@ impl Parcels {
             _ if parcel.is_none() && self.wants.is_announced(id) => return None,
             Some(ParcelStatus::NoStore | ParcelStatus::Off) => MailedState::NoStore,
             _ if parcel == Some(&true) => MailedState::Held,
-            _ if self.calls.puts.failures >= FAILURES_BEFORE_NOTICE => MailedState::NoStore,
+            _ if self.calls.puts.count >= FAILURES_BEFORE_NOTICE => MailedState::NoStore,
             Some(ParcelStatus::TooMany) if parcel.is_none() => MailedState::Full,
             _ => self
                 .shortage
@@ -269,7 +269,7 @@ impl Parcels {
             // The list says whether the parcel is still there.
             _ => {
                 self.poll_at = now;
-                self.has_news |= self.calls.puts.failures == FAILURES_BEFORE_NOTICE;
+                self.has_news |= self.calls.puts.count == FAILURES_BEFORE_NOTICE;
             }
         }
         Vec::new()
@@ -325,6 +325,10 @@ impl Parcels {
         self.attempts
             .retain(|id, _| listed.get(id).zip(self.listed.get(id)).is_some_and(|(new, old)| new.gaps == old.gaps));
         self.listed = listed;
+        // Nothing is left to retry, so the failures would count against the next offer.
+        if self.upload.is_none() && self.attempts.is_empty() {
+            self.calls.puts.count = 0;
+        }
         self.discarded.retain(|id| self.listed.values().flat_map(|it| &it.content).any(|it| it.upload_id == id));
 
         let Some(mut upload) = self.upload.take_if(|_| request.upload.is_some()) else { return };
@@ -439,7 +443,7 @@ impl Parcels {
             let due_at = if self.is_request_stale { now } else { self.poll_at };
             self.wake_at = Some(due_at.max(allowed_at)).filter(|_| !self.calls.is_exchanging());
         }
-        let is_failing = self.calls.exchanges.failures + self.calls.puts.failures > 0;
+        let is_failing = self.calls.exchanges.count + self.calls.puts.count > 0;
         self.is_busy = !is_failing && (self.calls.is_exchanging() || self.upload.is_some() || self.is_request_stale);
     }
 
