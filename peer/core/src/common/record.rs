@@ -20,7 +20,7 @@ pub use crate::aliases::record::*;
 /// The table that a record belongs to. Stores depend on the numbers and names, so they never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Table {
-    /// Message log entries, without user content. Read in full when a pool is opened.
+    /// Message log entries, without user content.
     Entries,
     /// Message bodies, under the same keys as their entries.
     Bodies,

@@ -45,7 +45,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    pub(super) fn from_wire(kind: i32) -> Kind {
+    pub(crate) fn from_wire(kind: i32) -> Kind {
         match wire::EntryKind::try_from(kind) {
             Ok(wire::EntryKind::Text) => Kind::Text,
             Ok(wire::EntryKind::Whisper) => Kind::Whisper,
@@ -65,7 +65,7 @@ impl Kind {
         }
     }
 
-    pub(super) fn to_wire(self) -> wire::EntryKind {
+    pub(crate) fn to_wire(self) -> wire::EntryKind {
         match self {
             Kind::Text => wire::EntryKind::Text,
             Kind::Whisper => wire::EntryKind::Whisper,
@@ -168,7 +168,7 @@ impl Body {
     }
 
     /// Encodes the body, without salt.
-    pub(super) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
             Body::Text(text) => text.to_wire().encode_to_vec(),
             Body::Envelope(sealed) => sealed.to_vec(),
@@ -192,7 +192,7 @@ impl Body {
     }
 
     /// Decodes a body of the given kind, without salt.
-    pub(super) fn decode(kind: Kind, message: Bytes) -> Body {
+    pub(crate) fn decode(kind: Kind, message: Bytes) -> Body {
         const MALFORMED_REASON: &str = "it doesn't decode";
         let read = match kind {
             Kind::Text => {

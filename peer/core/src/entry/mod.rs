@@ -332,6 +332,24 @@ impl StoredEntry {
         })
     }
 
+    /// Returns a stand-in for indexing. It has no bytes, so it must be neither stored nor sent.
+    pub(crate) fn outline(id: EntryId, header: Header, kind: Kind, hash: EntryHash) -> StoredEntry {
+        StoredEntry {
+            id,
+            header,
+            kind,
+            body: Body::Dropped,
+            format: Format::Two,
+            replaces: Vec::new(),
+            target_hash: None,
+            handover: None,
+            hash,
+            header_bytes: Bytes::new(),
+            signature: [0; SIGNATURE_BYTES],
+            body_bytes: Bytes::new(),
+        }
+    }
+
     /// Decrypts the body with the key of its epoch. The original bytes stay unchanged.
     pub(crate) fn unseal(&mut self, key: &Key) {
         let message = key.open(&seal_context(self.id), &self.body_bytes);

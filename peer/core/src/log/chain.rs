@@ -103,6 +103,10 @@ impl Chain {
         self.known.get(self.index_of_counter(counter)?)
     }
 
+    pub(super) fn summaries(&self) -> impl Iterator<Item = (u64, &EntrySummary)> {
+        (self.gone + 1..).zip(&self.known)
+    }
+
     pub(super) fn contains(&self, counter: u64, hash: EntryHash) -> bool {
         self.summary_at(counter).is_some_and(|known| known.hash == hash)
     }

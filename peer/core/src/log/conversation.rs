@@ -45,17 +45,21 @@ impl MessageLog {
     pub(crate) fn restore_conversation(&mut self, directory: &Directory, secret: Option<ExchangeSecret>) {
         self.conversation.secret = secret;
         self.conversation.keys.load(&*self.disk.view());
-        for id in Vec::from_iter(self.in_order().filter(|id| self.kind(*id) == Some(Kind::Later))) {
-            if let Some(entry) = self.entry(id) {
-                self.index_handover(directory, &entry);
+        for id in self.entries_with_bodies(&[Kind::Later]) {
+            if self.restore_from_gist(directory, id).is_none()
+                && let Some(entry) = self.entry(id)
+            {
+                self.index_handover(directory, &entry).iter().for_each(|opened| _ = self.gists.remove(opened));
             }
         }
-        let matters = |id: &EntryId| matches!(self.kind(*id), Some(Kind::Whisper | Kind::Edit | Kind::Reaction));
-        for id in self.in_order().filter(matters).collect::<Vec<_>>() {
-            if let Some(entry) = self.entry(id) {
+        for id in self.entries_with_bodies(&[Kind::Whisper, Kind::Edit, Kind::Reaction]) {
+            if self.restore_from_gist(directory, id).is_none()
+                && let Some(entry) = self.entry(id)
+            {
                 self.index_conversation(directory, &entry);
             }
         }
+        self.gists.clear();
     }
 
     /// Sets the whisper decryption secret when an open pool gets a ledger. No whisper was readable before, so none
@@ -78,10 +82,6 @@ impl MessageLog {
             _ => (self.plaintext(directory, entry)?, None),
         };
         let (target, kind) = match &said {
-            Body::Edit(edit) if self.resolve(entry, edit.target).is_some_and(|it| self.is_retracted(directory, it)) => {
-                self.drop_body(id);
-                return None;
-            }
             Body::Edit(edit) => (edit.target, Kind::Edit),
             Body::Reaction(reaction) => (reaction.target, Kind::Reaction),
             _ => {
@@ -94,9 +94,40 @@ impl MessageLog {
                 return Some(Body::Whisper(Whisper { to: whispers.to, said: Box::new(said) }));
             }
         };
+        self.index_amendment(directory, entry, kind, target).then_some(said)
+    }
+
+    /// Returns whether the edit or reaction has a target that it may change.
+    pub(super) fn index_amendment(
+        &mut self,
+        directory: &Directory,
+        entry: &StoredEntry,
+        kind: Kind,
+        target: EntryId,
+    ) -> bool {
+        let target = self.resolve(entry, target);
+        if kind == Kind::Edit && target.is_some_and(|it| self.is_retracted(directory, it)) {
+            self.drop_body(entry.id);
+            return false;
+        }
         self.references.insert(entry);
-        self.conversation.attach(id, kind, self.resolve(entry, target)?);
-        Some(said)
+        target.inspect(|target| self.conversation.attach(entry.id, kind, *target)).is_some()
+    }
+
+    /// Indexes a whispered text without decrypting it. Returns `None` unless its key has opened another whisper.
+    pub(super) fn index_text_in_thread(
+        &mut self,
+        directory: &Directory,
+        entry: &StoredEntry,
+        key_check: [u8; 32],
+        to: Recipient,
+        has_slot: bool,
+    ) -> Option<()> {
+        if is_recipient(directory, entry.id.device, to, self.me) {
+            self.conversation.keys.record_further_use(self.me, entry, (entry.id.device, key_check), has_slot)?;
+            self.conversation.whispers.insert(entry.id, WhisperInfo { to, files: None });
+        }
+        Some(())
     }
 
     /// Returns an entry's plaintext body, with the recipient if it is a whisper; `None` for a whisper to others.
@@ -111,13 +142,16 @@ impl MessageLog {
 
     /// Decrypts a whisper that is meant for this device. Also returns whether it has a slot for it.
     fn open_whisper(&self, directory: &Directory, entry: &StoredEntry) -> Option<(OpenedWhisper, bool)> {
+        self.decrypt_whisper(entry).filter(|(it, _)| is_recipient(directory, entry.id.device, it.whisper.to, self.me))
+    }
+
+    pub(super) fn decrypt_whisper(&self, entry: &StoredEntry) -> Option<(OpenedWhisper, bool)> {
         let Body::Envelope(sealed) = &entry.body else { return None };
         let (author, envelope) = (entry.id.device, Envelope::decode(self.pool, entry.id, sealed)?);
         let in_slot = envelope.key_in_slot(self.conversation.secret.as_ref()?);
         let has_slot = in_slot.is_some();
         let key = in_slot.or_else(|| self.conversation.keys.find_given(author, &envelope))?;
-        let opened = OpenedWhisper::new(author, &envelope, key)?;
-        is_recipient(directory, author, opened.whisper.to, self.me).then_some((opened, has_slot))
+        Some((OpenedWhisper::new(author, &envelope, key)?, has_slot))
     }
 
     fn shown_plaintext(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {

@@ -10,7 +10,7 @@
 //! So opening a pool reads little data, however long the messages are. A new or changed entry stays in memory until it
 //! is durable, so a read always sees the latest write.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,7 +26,11 @@ use crate::entry::{EntryId, Format, Kind, StoredEntry};
 use crate::network::frame::ENTRIES_FRAME_BYTES_MAX;
 
 /// The most entries of one chain read at once.
-const PAGE_ENTRIES_MAX: usize = 512;
+const READ_ENTRIES_MAX: usize = 512;
+
+/// The entries in one page of `stored_index`, and the prefix of the pages' keys.
+pub(super) const PAGE_ENTRIES: u64 = 32;
+const PAGE_KEY_PREFIX: &[u8] = b"index/";
 
 /// The number of pending write batches at which the disk counts as lagging. A batch of received entries holds the
 /// entries of one frame.
@@ -83,6 +87,8 @@ pub(super) struct LogStorage {
     unwritten: BTreeMap<EntryId, (u64, Arc<StoredEntry>)>,
     /// Batches being written, with their entries.
     batches: VecDeque<(u64, Vec<EntryId>)>,
+    /// The first entries of the index pages that are known not to be stored.
+    pub(super) missing_pages: BTreeSet<EntryId>,
 }
 
 impl LogStorage {
@@ -95,6 +101,7 @@ impl LogStorage {
             number: 1,
             unwritten: BTreeMap::new(),
             batches: VecDeque::new(),
+            missing_pages: BTreeSet::new(),
         }
     }
 
@@ -125,8 +132,20 @@ impl LogStorage {
         let mut value = place.encode();
         wire.encode(&mut value).expect("encoding into a Vec cannot fail");
         self.batch.push(Record { table: Table::Entries, key, value: Some(value.into()) });
+        self.delete_page_of(entry.id);
         self.entries.push(entry.id);
         self.unwritten.insert(entry.id, (self.number, entry));
+    }
+
+    /// Deletes the index page of an entry that has changed, or has become readable.
+    pub(super) fn delete_page_of(&mut self, id: EntryId) {
+        if self.missing_pages.insert(page_start(id)) {
+            self.batch.push(Record { table: Table::Kept, key: page_key(page_start(id)), value: None });
+        }
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        !self.batch.is_empty()
     }
 
     /// Adds another module's record to the batch.
@@ -149,6 +168,7 @@ impl LogStorage {
         for counter in first..=last {
             let id = EntryId { device, counter };
             self.unwritten.remove(&id);
+            self.delete_page_of(id);
             for table in [Table::Entries, Table::Bodies] {
                 self.batch.push(Record { table, key: entry_key(id), value: None });
             }
@@ -194,17 +214,38 @@ impl LogStorage {
 
     // ---- Reading -----------------------------------------------------------------------------------------------------
 
-    /// Visits all durable entries by device and counter, without loading separately stored bodies.
-    pub(super) fn for_each_entry(&self, mut take: impl FnMut(StoredEntry, BodyLocation)) {
-        self.view.scan(Table::Entries, &[], &mut |_, value| {
+    /// Visits the durable entries from `from` on, without separately stored bodies. Stops at the next one that starts an index
+    /// page, and returns its id.
+    pub(super) fn visit_until_next_page(
+        &self,
+        from: Option<EntryId>,
+        mut take: impl FnMut(StoredEntry, BodyLocation),
+    ) -> Option<EntryId> {
+        let mut next = None;
+        self.view.scan(Table::Entries, &from.map(entry_key).unwrap_or_default(), &mut |key, value| {
             // A corrupt entry leaves a gap in its chain, and is requested again.
-            if let Some((wire, place)) = decode_entry_record(value)
-                && let Some(entry) = self.assemble_entry(wire, place)
-            {
-                take(entry, place);
+            match self.decode_header(value) {
+                Some((StoredEntry { id, .. }, _))
+                    if page_start(id) == id && Some(id) > from && entry_key(id) == key =>
+                {
+                    next = Some(id)
+                }
+                Some((entry, place)) => take(entry, place),
+                None => {}
             }
-            true
+            next.is_none()
         });
+        next
+    }
+
+    /// Reads a durable entry without a separately stored body.
+    pub(super) fn read_header(&self, id: EntryId) -> Option<(StoredEntry, BodyLocation)> {
+        self.decode_header(&self.get(Table::Entries, &entry_key(id))?)
+    }
+
+    fn decode_header(&self, value: &[u8]) -> Option<(StoredEntry, BodyLocation)> {
+        let (wire, place) = decode_entry_record(value)?;
+        Some((self.assemble_entry(wire, place)?, place))
     }
 
     pub(super) fn load_forks(&self) -> Vec<Fork> {
@@ -253,14 +294,14 @@ impl LogStorage {
             let Some(counter) = counter_from_key(key, device).filter(|counter| *counter <= last) else { return false };
             stored.extend(decode_entry_record(value).map(|entry| (counter, entry)));
             stored_bytes += value.len();
-            stored.len() < PAGE_ENTRIES_MAX && stored_bytes < 2 * ENTRIES_FRAME_BYTES_MAX
+            stored.len() < READ_ENTRIES_MAX && stored_bytes < 2 * ENTRIES_FRAME_BYTES_MAX
         });
         let (mut bodies, mut bytes) = (BTreeMap::new(), 0);
         self.view.scan(Table::Bodies, &from, &mut |key, value| {
             let Some(counter) = counter_from_key(key, device).filter(|counter| *counter <= last) else { return false };
             bodies.insert(counter, Bytes::copy_from_slice(value));
             bytes += value.len();
-            bytes < ENTRIES_FRAME_BYTES_MAX && bodies.len() < PAGE_ENTRIES_MAX
+            bytes < ENTRIES_FRAME_BYTES_MAX && bodies.len() < READ_ENTRIES_MAX
         });
         let mut page = Vec::new();
         let mut bytes = 0;
@@ -289,6 +330,14 @@ impl LogStorage {
 
 fn entry_key(id: EntryId) -> Vec<u8> {
     [&id.device.as_bytes()[..], &id.counter.to_be_bytes()].concat()
+}
+
+fn page_start(id: EntryId) -> EntryId {
+    EntryId { counter: id.counter - id.counter.saturating_sub(1) % PAGE_ENTRIES, ..id }
+}
+
+pub(super) fn page_key(first: EntryId) -> Vec<u8> {
+    [PAGE_KEY_PREFIX, &entry_key(first)].concat()
 }
 
 /// Returns the counter in `key`, if the key belongs to `device`'s chain.

@@ -52,6 +52,7 @@ impl MessageLog {
         let mut opened: Vec<EntryId> = opened.map(|(id, _)| id).collect();
         opened.sort_by_key(|id| self.place(*id));
         for id in &opened {
+            self.disk.delete_page_of(*id);
             self.strokes.mark_entry_changed(*id);
             if self.kind(*id) == Some(Kind::FileOffer)
                 && let Some(entry) = self.entry(*id)

@@ -56,6 +56,7 @@ impl MessageLog {
 
         let chain_of = |device| self.retained_counters(device).map(move |counter| EntryId { device, counter });
         let mut opened = Vec::from_iter(authors.into_iter().flat_map(chain_of).filter(|id| self.has_new_key(*id)));
+        opened.iter().for_each(|id| self.disk.delete_page_of(*id));
         opened.sort_by_key(|id| self.place(*id));
         opened
     }

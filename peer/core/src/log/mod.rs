@@ -40,6 +40,7 @@ mod late_entries;
 mod moderation;
 mod offer_index;
 mod old_offers;
+mod opening;
 mod own_chain;
 mod queries;
 mod quota;
@@ -50,6 +51,7 @@ mod retention;
 mod retired_keys;
 mod reused_ids;
 mod rules;
+mod stored_index;
 mod stroke_index;
 pub(crate) mod sync;
 mod undo;
@@ -68,7 +70,7 @@ use self::chain::{Chain, ChainError, quota_cost};
 pub use self::conversation::Message;
 use self::conversation_index::ConversationIndex;
 pub use self::conversation_index::WhisperInfo;
-use self::disk::{BodyLocation, LogStorage};
+use self::disk::LogStorage;
 use self::displaced::DisplacedQueue;
 pub use self::fork::Fork;
 pub use self::moderation::Ignore;
@@ -77,7 +79,7 @@ pub(crate) use self::reused_ids::IdUse;
 use self::rules::RetentionSweep;
 pub(crate) use self::rules::{ClockDoubt, LogQuota, RetentionScope};
 use self::stroke_index::StrokeIndex;
-use crate::common::record::{Record, View};
+use crate::common::record::Record;
 use crate::entry::clock::{AHEAD_MS_MAX, HybridClock, HybridTime};
 use crate::entry::{
     Body, EntryHash, EntryId, EntryRange, Format, Header, Kind, LastEntry, Lineage, OrderKey, Removal, StoredEntry,
@@ -140,6 +142,8 @@ pub struct MessageLog {
     references: references::References,
     offers: offer_index::OfferIndex,
     conversation: ConversationIndex,
+    /// While the log opens: the epochs and gists from which `conversation` is restored.
+    gists: BTreeMap<EntryId, (u64, stored_index::Gist)>,
     moderation: Moderation,
     strokes: StrokeIndex,
     /// Member removals stated in entries. Whether one is valid depends on its author.
@@ -166,6 +170,8 @@ pub struct MessageLog {
     pub(crate) quota: LogQuota,
     /// The checkpoint to put in our next entry, which archives entries before this counter; 0 if there is no new one.
     keep_from: u64,
+    /// The chains whose oldest entries were deleted, until the user has been told.
+    pub(crate) shortened_chains: BTreeSet<DeviceId>,
     displaced: DisplacedQueue,
     reused_ids: BTreeMap<EntryId, reused_ids::ReusedId>,
     /// The counter from which our own entries were displaced, until the peer has taken note.
@@ -174,114 +180,6 @@ pub struct MessageLog {
 }
 
 impl MessageLog {
-    /// Loads the log from disk. Entries were verified before they were stored. Only the gapless prefix of each chain is
-    /// used; the rest is requested again.
-    pub(crate) fn open(
-        pool: PoolId,
-        me: DeviceId,
-        view: Arc<dyn View>,
-        directory: &Directory,
-        wall_ms: u64,
-    ) -> MessageLog {
-        let mut log = MessageLog {
-            pool,
-            me,
-            keys: disk::stored_keys(&*view),
-            retired_keys: disk::retired_keys(&*view),
-            displaced: DisplacedQueue::load(pool, &*view),
-            reused_ids: reused_ids::load(&*view),
-            late: late_entries::LateEntries::load(&*view),
-            undo: undo::Undo::load(pool, &*view),
-            old_offers: old_offers::OldOffers::load(&*view),
-            references: references::References::default(),
-            recent: recent::RecentEntries::default(),
-            is_excerpt: false,
-            sealed: BTreeMap::new(),
-            voted_pins: BTreeSet::new(),
-            retracted_by_vote: BTreeSet::new(),
-            disk: LogStorage::new(pool, view),
-            chains: BTreeMap::new(),
-            order: BTreeSet::new(),
-            ahead: BTreeSet::new(),
-            undated: BTreeMap::new(),
-            retractions: BTreeMap::new(),
-            withdrawn: BTreeMap::new(),
-            vouched: BTreeMap::new(),
-            offers: offer_index::OfferIndex::default(),
-            conversation: ConversationIndex::default(),
-            moderation: Moderation::default(),
-            strokes: StrokeIndex::default(),
-            removal_claims: BTreeMap::new(),
-            missing_bodies: BTreeSet::new(),
-            reads_from_ms: 0,
-            sweeps: BTreeMap::new(),
-            clock: HybridClock::default(),
-            clock_doubt: ClockDoubt::default(),
-            latest_date_ms: 0,
-            own_durable: 0,
-            quota: LogQuota::default(),
-            keep_from: 0,
-            rewound_to: None,
-            rewind_count: 0,
-        };
-        log.reads_from_ms = directory.reads_from_ms(me);
-        log.set_retention(RetentionScope::Pool, directory.retention(me));
-        log.restore(directory, wall_ms);
-        log.drop_obsolete_bodies();
-        log.drop_retracted(directory);
-        log
-    }
-
-    fn restore(&mut self, directory: &Directory, wall_ms: u64) {
-        // A second handle, so that the disk can be read while `self` indexes entries.
-        let disk = LogStorage::new(self.pool, self.disk.view());
-        let mut separate_offers = Vec::new();
-        disk.for_each_entry(|entry, place| {
-            let entry = self.unseal(entry);
-            let chain = self.chains.entry(entry.id.device).or_default();
-            if chain.last_counter() == 0 {
-                // If the stored chain starts after counter 1, assume that a checkpoint deleted the earlier entries.
-                // That is checked below.
-                chain.truncate_before(entry.id.counter);
-            }
-            if chain.check_next(&entry).is_ok() {
-                let apart = if let BodyLocation::Separate(bytes) = place { bytes as usize } else { 0 };
-                self.claim_references(&entry);
-                self.index(&entry, place != BodyLocation::Dropped, quota_cost(entry.wire_bytes() + apart), wall_ms);
-                if entry.kind == Kind::FileOffer && matches!(place, BodyLocation::Separate(_)) {
-                    separate_offers.push(entry.id);
-                }
-            }
-        });
-        let cut_off = self.chains.iter().filter(|(_, chain)| chain.deleted_up_to() >= chain.first_retained_counter());
-        for device in cut_off.map(|(device, _)| *device).collect::<Vec<_>>() {
-            // The start of the chain is missing, so all of it is fetched again.
-            self.forget_before(device, u64::MAX);
-            self.chains.remove(&device);
-        }
-        self.restore_offers(&separate_offers);
-        for fork in disk.load_forks() {
-            let device = fork.at().device;
-            if directory.device(device).is_some_and(|author| !fork.is_valid_proof(&author.key)) {
-                // The stored proof of a fork is corrupt, so ignore it.
-                continue;
-            }
-            self.chains.entry(device).or_default().fork = Some(Box::new(fork));
-        }
-        self.own_durable = self.chain_length(self.me);
-    }
-
-    /// Caches the offers whose bodies are stored separately: those with a preview, and those that arrived before their key.
-    fn restore_offers(&mut self, ids: &[EntryId]) {
-        for id in ids {
-            if let Some(entry) = self.entry(*id)
-                && let Body::FileOffer(offer) = &entry.body
-            {
-                self.index_offer(&entry, offer, None);
-            }
-        }
-    }
-
     /// Appends an entry to this device's chain. It is shown and sent once durable.
     pub(crate) fn append(
         &mut self,
@@ -347,6 +245,9 @@ impl MessageLog {
 
     /// Takes all changes since the last batch, with the batch's sequence number.
     pub(crate) fn take_batch(&mut self) -> Option<(u64, Vec<Record>)> {
+        if self.disk.has_changes() {
+            self.write_missing_pages();
+        }
         self.disk.take_batch()
     }
 
@@ -613,6 +514,7 @@ impl MessageLog {
     fn remove_before(&mut self, device: DeviceId, counter: u64) {
         if let Some((first, last)) = self.forget_before(device, counter) {
             self.disk.remove_entries(device, first, last);
+            self.shortened_chains.insert(device);
         }
     }
 

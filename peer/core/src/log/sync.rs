@@ -42,6 +42,8 @@ const ANNOUNCE_BATCH_DELAY: Duration = Duration::from_millis(300);
 const REQUESTS_PER_LINK_MAX: usize = 4;
 /// The most deferred requests of one link: its pages, and those that compare chains.
 const DEFERRED_REQUESTS_MAX: usize = 2 * REQUESTS_PER_LINK_MAX;
+/// A skipped part of a chain is never fetched, so one lost reply must not cause that.
+const FAILURES_BEFORE_SKIP: u32 = 3;
 /// The most entries requested at once. The reply holds as many as fit in a frame.
 const ENTRIES_PER_REQUEST: u64 = 512;
 
@@ -55,6 +57,8 @@ struct NeighbourState {
     asked_late: BTreeMap<DeviceId, u64>,
     /// Per author, the first recent entry that this neighbour was last asked for.
     asked_recent: BTreeMap<DeviceId, u64>,
+    /// Per author, the length of our copy that this neighbour has failed to continue, and how often.
+    failures: BTreeMap<DeviceId, (u64, u32)>,
     send_heads_at: Time,
     /// Whether the neighbour has sent its chain heads.
     compared: bool,
@@ -151,8 +155,19 @@ impl LogSync {
         self.has_received_any_heads() && self.asked.is_empty()
     }
 
-    pub(crate) fn awaits_next_entries(&self, from: DeviceId, author: DeviceId) -> bool {
-        self.asked.get(&author).is_some_and(|asked| asked.from == from && asked.purpose == Purpose::Entries)
+    /// Returns whether `from` was asked to continue a chain, and is the last that may have what follows `length`.
+    pub(crate) fn is_last_resort(&self, now: Time, from: DeviceId, author: DeviceId, length: u64) -> bool {
+        let is_asked = self.asked.get(&author).is_some_and(|it| it.from == from && it.purpose == Purpose::Entries);
+        is_asked
+            && self.neighbours.iter().all(|(device, it)| match *device == from {
+                // Links to the others may still be coming up.
+                true => it.compares_from <= now,
+                false if !it.compared => it.compares_from <= now,
+                false => match it.failures.get(&author).filter(|(at, _)| *at == length) {
+                    Some((_, count)) => *count >= FAILURES_BEFORE_SKIP,
+                    None => it.has.get(&author).is_none_or(|has| *has <= length),
+                },
+            })
     }
 
     pub(crate) fn is_fetching(&self) -> bool {
@@ -218,6 +233,7 @@ impl LogSync {
             asked_bodies: BTreeMap::new(),
             asked_late: BTreeMap::new(),
             asked_recent: BTreeMap::new(),
+            failures: BTreeMap::new(),
             send_heads_at: now.after(SEND_HEADS_EVERY),
             compared: false,
             own_chain: OwnChainCheck::new(now),
@@ -395,8 +411,14 @@ impl LogSync {
         if author == log.local_device_id() {
             self.distrusted.insert(from);
         }
-        if let Some(has) = self.neighbours.get_mut(&from).and_then(|neighbour| neighbour.has.get_mut(&author)) {
+        if let Some(neighbour) = self.neighbours.get_mut(&from)
+            && let Some(has) = neighbour.has.get_mut(&author)
+        {
             *has = (*has).min(log.chain_length(author));
+            let earlier = neighbour.failures.get(&author).filter(|(at, _)| *at == log.chain_length(author));
+            neighbour
+                .failures
+                .insert(author, (log.chain_length(author), earlier.map_or(1, |(_, count)| count.saturating_add(1))));
         }
     }
 

@@ -94,10 +94,23 @@ impl WhisperKeys {
             since,
             until,
         };
-        let used = self.used.entry(id).or_insert_with(new);
-        (used.since, used.until) = (used.since.min(since), used.until.max(until));
+        self.used.entry(id).or_insert_with(new);
+        self.record_further_use(me, entry, id, has_slot);
+    }
+
+    /// Returns `None` if the key has not been used yet.
+    pub(super) fn record_further_use(
+        &mut self,
+        me: DeviceId,
+        entry: &StoredEntry,
+        id: WhisperKeyId,
+        has_slot: bool,
+    ) -> Option<()> {
+        let used = self.used.get_mut(&id)?;
+        (used.since, used.until) = (used.since.min(Epoch(entry.header.group_epoch)), used.until.max(entry.header.time));
         self.of_own_whispers.extend((entry.id.device == me).then_some((entry.id, id)));
         self.without_slot.extend((!has_slot).then_some(entry.id));
+        Some(())
     }
 
     pub(super) fn forget(&mut self, id: EntryId) {

@@ -215,6 +215,18 @@ impl Peer {
         std::mem::take(&mut self.expired_unsent)
     }
 
+    /// Returns the next device whose oldest entries have been deleted here after a checkpoint.
+    #[doc(hidden)]
+    pub fn poll_shortened_chain(&mut self) -> Option<DeviceId> {
+        self.log.shortened_chains.pop_first()
+    }
+
+    /// Returns how far this device's clock is ahead of the cluster's, once that has told its time.
+    #[doc(hidden)]
+    pub fn clock_lead_ms(&self) -> Option<i64> {
+        self.now.wall_ms.checked_signed_diff(self.log.clock_doubt.cluster_ms?)
+    }
+
     /// Gives the peer the user's settings, to pass on to the user's other devices. An input must follow.
     #[doc(hidden)]
     pub fn share_settings(&mut self, settings: &crate::Settings) {

@@ -380,7 +380,9 @@ impl Replication {
         }
         let own = (id.device == ctx.log.local_device_id()).then(|| entry.clone());
         let (is_replacement, pin) = (entry.is_replacement(), entry.pin());
-        let is_next = accepted.answers == Some(id.device) && self.sync.awaits_next_entries(from, id.device);
+        let is_next = accepted.answers == Some(id.device)
+            && entry.header.first_kept > 1
+            && self.sync.is_last_resort(ctx.now, from, id.device, ctx.log.chain_length(id.device));
         let outcome = ctx.log.insert_or_skip(ctx.directory, entry, ctx.sender.now.wall_ms, is_next);
         ctx.log.record_answer(from, id);
         if ctx.log.find_pinned(pin) == Some(id) {

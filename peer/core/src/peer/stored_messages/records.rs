@@ -49,11 +49,19 @@ pub(super) struct NoticeRecords {
 impl NoticeRecords {
     pub(super) fn open(view: &dyn View) -> NoticeRecords {
         let mut records = NoticeRecords::default();
-        view.scan(Table::Kept, &[], &mut |key, value| {
-            records.muted |= key == [MUTED_RECORD_KEY];
-            records.restore_record(key, value);
-            true
-        });
+        for tag in [
+            MENTION_KEY_PREFIX,
+            ANNOUNCEMENT_KEY_PREFIX,
+            NOTIFY_REQUEST_KEY_PREFIX,
+            RETRACT_REQUEST_KEY_PREFIX,
+            MUTED_RECORD_KEY,
+        ] {
+            view.scan(Table::Kept, &[tag], &mut |key, value| {
+                records.muted |= key == [MUTED_RECORD_KEY];
+                records.restore_record(key, value);
+                key.starts_with(&[tag])
+            });
+        }
         records
     }
 

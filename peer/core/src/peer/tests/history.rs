@@ -52,3 +52,34 @@ fn a_late_device_gets_a_long_history_although_one_source_leaves() {
     assert!(told.eq(1..=count), "each message must be reported once");
     assert_eq!((world.peer(2).missing_entries(), world.warnings(2)), (0, Vec::new()));
 }
+
+#[test]
+fn a_newcomer_skips_the_archive_only_if_no_linked_device_has_it() {
+    for is_archive_online in [true, false] {
+        let mut world = World::new(12, &[1, 2, 3]);
+        for (node, archive_bytes) in [(0, 0), (1, 1 << 20)] {
+            world.start(node);
+            world.nodes[node].peer.as_mut().unwrap().log.quota =
+                log::LogQuota { device_bytes: 40_000, account_bytes: 80_000, archive_bytes };
+        }
+        world.run_until(60_000_000, World::all_linked);
+        for _ in 0..200 {
+            world.send_text(0, "hello");
+            world.run_for(100_000);
+        }
+        let kept = [0, 1].map(|node| world.visible_texts(node).len());
+        assert!(kept[0] < 100 && kept[1] == 200, "{kept:?}");
+        assert_eq!(
+            [0, 1].map(|node| world.nodes[node].peer.as_mut().unwrap().poll_shortened_chain().is_some()),
+            [true, false]
+        );
+        world.kill(1);
+        world.start(2);
+        world.run_for(3_000_000);
+        if is_archive_online {
+            world.start(1);
+        }
+        world.run_for(60_000_000);
+        assert_eq!(world.visible_texts(2).len(), kept[usize::from(is_archive_online)]);
+    }
+}

@@ -28,5 +28,6 @@ mod retention;
 mod revocation;
 mod rollback;
 mod sharing;
+mod stored_index;
 mod stored_messages;
 mod world;
