@@ -198,7 +198,7 @@ test("a tab keeps room for words, its offers over a visit to another pool, and n
     page.evaluate(async () => {
       const names = [];
       for await (const name of (await navigator.storage.getDirectory()).keys()) names.push(name);
-      return names.filter((name) => !name.startsWith("home"));
+      return names.filter((name) => !/^(home|log)-/.test(name));
     });
   // The download, and the copy of its own offer.
   expect(await kept()).toHaveLength(2);

@@ -6,6 +6,7 @@
 //!   client      RPCs to the cluster, signalling       over a Transport: gRPC, or gRPC-web
 //!   pool        an open pool: the core state machine with its clock, callers and cluster connection
 //!   operations  multi-step operations for all front ends
+//!   packed_rows a tab's records                       over a BlockFile, and a database that the tab writes
 //!   members     the member list, from a ledger and the cluster's names
 //!   server      the web page's API server             over a Host: the native program, or a tab
 //! ```
@@ -20,6 +21,8 @@ pub mod client;
 pub mod home;
 mod members;
 pub mod operations;
+#[doc(hidden)]
+pub mod packed_rows;
 pub mod pool;
 pub mod server;
 

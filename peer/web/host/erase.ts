@@ -1,5 +1,6 @@
 // Erasing all that a tab keeps.
 
+import { fileNames } from "./storage";
 import { unsent } from "./unsent";
 
 /** Nothing tells when the browser has closed the files of a worker that was ended. */
@@ -11,8 +12,7 @@ export async function eraseStorage() {
   await navigator.locks.request("rockpool", async () => {
     // Keys first: one that outlived its log would sign a second message for a place in its chain.
     const root = await navigator.storage.getDirectory();
-    const names = [];
-    for await (const name of root.keys()) names.push(name);
+    const names = (await fileNames()).sort((one, other) => +other.startsWith("home") - +one.startsWith("home"));
     for (const name of names) await remove(root, name);
     await new Promise((erased, failed) => {
       const request = indexedDB.deleteDatabase("rockpool");

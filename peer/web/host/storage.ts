@@ -1,5 +1,7 @@
-// The worker's disk: IndexedDB for records, the origin private file system for keys and downloads.
+// The worker's disk: IndexedDB for records, the origin private file system for keys, downloads and old history.
 
+/** Earlier releases open only version 1. They would take the rows in blocks for lost, and sign their counters again. */
+const VERSION_WITH_BLOCKS = 2;
 /** Records that are read at once. */
 const PAGE_MAX = 4096;
 /** A tab that was killed lets go of its files a moment after its lock, and nothing tells when. */
@@ -32,10 +34,16 @@ async function patiently<T>(attempt: () => Promise<T>) {
   }
 }
 
+export async function fileNames(): Promise<string[]> {
+  const names = [];
+  for await (const name of (await navigator.storage.getDirectory()).keys()) names.push(name);
+  return names;
+}
+
 /** Removes the downloads of a pool. Their records learn of it when the pool is opened. */
 export async function forget(pool: string) {
-  const [folder, names] = [await navigator.storage.getDirectory(), [] as string[]];
-  for await (const name of folder.keys()) if (name.startsWith(`${pool}-`)) names.push(name);
+  const folder = await navigator.storage.getDirectory();
+  const names = (await fileNames()).filter((name) => name.startsWith(`${pool}-`));
   await Promise.allSettled(names.map((name) => patiently(() => folder.removeEntry(name))));
 }
 
@@ -71,9 +79,11 @@ async function fill(reader: ReadableStreamBYOBReader, buffer: ArrayBuffer): Prom
 
 export async function openStorage() {
   const folder = await navigator.storage.getDirectory();
-  const opening = indexedDB.open("rockpool", 1);
+  const opening = indexedDB.open("rockpool");
   opening.onupgradeneeded = () => opening.result.createObjectStore("records");
-  const database = await done(opening);
+  let database = done(opening);
+  if ((await database).version > VERSION_WITH_BLOCKS)
+    throw new Error("a later version of Rockpool has stored this data");
   const spare: ArrayBuffer[] = [];
   return {
     async bytes(blob: Blob) {
@@ -89,7 +99,7 @@ export async function openStorage() {
     async load(pool: string, after: Bytes) {
       // An array sorts behind all bytes.
       const range = IDBKeyRange.bound([pool, after.slice()], [pool, []], true);
-      const records = database.transaction("records").objectStore("records");
+      const records = (await database).transaction("records").objectStore("records");
       const [keys, values] = await Promise.all([
         done(records.getAllKeys(range, PAGE_MAX)),
         done(records.getAll(range, PAGE_MAX)),
@@ -97,16 +107,22 @@ export async function openStorage() {
       return keys.map((key, at) => [(key as IDBValidKey[])[1], values[at]]);
     },
 
-    store: (pool: string, rows: [Bytes, Bytes?][]) =>
-      new Promise((resolve, reject) => {
+    async store(pool: string, rows: [Bytes, Bytes?][], hasBlocks: boolean): Promise<void> {
+      if (hasBlocks && (await database).version < VERSION_WITH_BLOCKS) {
+        (await database).close();
+        database = done(indexedDB.open("rockpool", VERSION_WITH_BLOCKS));
+      }
+      const opened = await database;
+      await new Promise((resolve, reject) => {
         // Others hear of an entry only once it is on disk: after a power cut its counter must not be used again.
-        const transaction = database.transaction("records", "readwrite", { durability: "strict" });
+        const transaction = opened.transaction("records", "readwrite", { durability: "strict" });
         const records = transaction.objectStore("records");
         for (const [key, value] of rows) value ? records.put(value, [pool, key]) : records.delete([pool, key]);
         transaction.oncomplete = resolve;
         transaction.onabort = () => reject(transaction.error);
         transaction.commit();
-      }),
+      });
+    },
 
     async open(name: string) {
       const file = await folder.getFileHandle(name, { create: true });
@@ -114,6 +130,8 @@ export async function openStorage() {
     },
 
     file: async (name: string) => (await folder.getFileHandle(name)).getFile(),
+
+    names: fileNames,
 
     forget,
 
@@ -131,6 +149,7 @@ const handleOf = (file: FileSystemSyncAccessHandle) => ({
     if (file.read(bytes, { at: 0 }) !== bytes.length) throw new Error("a file could not be read to its end");
     return bytes;
   },
+  readInto: (at: number, bytes: Bytes): number => file.read(bytes, { at }),
   write(at: number, bytes: Bytes) {
     if (file.write(bytes, { at }) !== bytes.length) throw new DOMException("written in part", "QuotaExceededError");
   },

@@ -27,13 +27,16 @@ extern "C" {
     pub(crate) async fn load(this: &Browser, pool: &str, after: &[u8]) -> Result<JsValue, JsValue>;
     /// Writes `[key, value]` rows atomically and durably; a row without a value is deleted.
     #[wasm_bindgen(method, catch)]
-    pub(crate) async fn store(this: &Browser, pool: &str, rows: Array) -> Result<(), JsValue>;
+    pub(crate) async fn store(this: &Browser, pool: &str, rows: Array, has_blocks: bool) -> Result<(), JsValue>;
     #[wasm_bindgen(method, catch)]
     pub(crate) async fn open(this: &Browser, name: &str) -> Result<Handle, JsValue>;
     #[wasm_bindgen(method, catch)]
     pub(crate) async fn file(this: &Browser, name: &str) -> Result<Blob, JsValue>;
     #[wasm_bindgen(method, catch)]
     pub(crate) async fn remove(this: &Browser, name: &str) -> Result<(), JsValue>;
+    /// Returns an array of the names of all files.
+    #[wasm_bindgen(method, catch)]
+    pub(crate) async fn names(this: &Browser) -> Result<JsValue, JsValue>;
     /// Removes all of a pool's downloads in the background.
     #[wasm_bindgen(method)]
     pub(crate) fn forget(this: &Browser, pool: &str);
@@ -72,6 +75,8 @@ extern "C" {
     pub(crate) fn resize(this: &Handle, bytes: f64) -> Result<(), JsValue>;
     #[wasm_bindgen(method, catch)]
     pub(crate) fn read(this: &Handle) -> Result<Vec<u8>, JsValue>;
+    #[wasm_bindgen(method, catch, js_name = readInto)]
+    pub(crate) fn read_into(this: &Handle, at: f64, bytes: &mut [u8]) -> Result<usize, JsValue>;
     #[wasm_bindgen(method, catch)]
     pub(crate) fn write(this: &Handle, at: f64, bytes: &[u8]) -> Result<(), JsValue>;
     #[wasm_bindgen(method, catch)]

@@ -4,7 +4,7 @@
 //!   the page's thread                      the worker
 //!   page  <------ JSON lines -----------> API server ---- gRPC-web, WebSocket ---- the node
 //!   RTCPeerConnection <-- frames -------> open pool --+-- IndexedDB: the log
-//!   dropped files ----- handles -------->             +-- origin private file system: keys, downloads
+//!   dropped files ----- handles -------->             +-- origin private file system: keys, downloads, old history
 //! ```
 //!
 //! Hashing, signatures and storage never block the page, and a worker's timers keep running while its tab is hidden.

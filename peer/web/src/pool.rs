@@ -50,20 +50,21 @@ pub(crate) async fn start(
     offers: Offers,
 ) -> Result<LoopSender, ApiError> {
     let records = Records::open(browser, pool).await?;
-    let mut files = Files::open(browser.clone(), pool, records.clone(), offers.clone()).await;
+    let mut files = Files::open(browser.clone(), pool, records.clone(), offers.clone()).await?;
     let members = records
         .decode_all_in_table::<meta::Member>(MEMBERS_TABLE)
         .iter()
         .filter_map(|it| Member::from_wire(it).ok())
         .collect();
     let restored = RestoredState {
-        view: records.mirror.clone(),
+        view: records.durable.clone(),
         members,
         offers: offers.manifests(),
         seeds: files.seedable_manifests(),
     };
     let opening = OpenOptions { home: cluster.home().clone(), pool, pool_name: name.into(), restored, pid: 0 };
-    let mut open = OpenPool::new(opening, |me| Ok(connect_to_cluster(cluster, pool, me, None)))?;
+    let mut open =
+        OpenPool::new(opening, |me| records.durable.check().map(|()| connect_to_cluster(cluster, pool, me, None)))?;
     open.enable_extra_connections();
     files.forget_ended_offers(&open);
     files.serve_whispered(&mut open);
@@ -77,6 +78,9 @@ pub(crate) async fn start(
 impl TabPool {
     async fn run(mut self, mut inbox: mpsc::UnboundedReceiver<LoopEvent>) {
         let ending = loop {
+            if let Err(error) = self.records.durable.check() {
+                self.open.store_failed(error);
+            }
             let ending = self.open.poll_ending();
             self.dispatch_outputs().await;
             if let Some(ending) = ending {
@@ -129,7 +133,10 @@ impl TabPool {
             LoopEvent::Link(number, event) => self.links.on_event(&mut self.open, number, event),
             LoopEvent::Persisted(Ok(sequence)) => self.open.input(Input::Persisted(sequence)),
             LoopEvent::Persisted(Err(error)) => self.open.store_failed(error),
-            LoopEvent::Held(offer, answer) => drop(answer.send(self.files.local_files(&offer))),
+            LoopEvent::Held(offer, answer) => {
+                let files = self.files.local_files(&offer);
+                spawn_local(async move { drop(answer.send(files.await)) });
+            }
             LoopEvent::NetworkChanged => self.open.network_changed(),
         }
     }

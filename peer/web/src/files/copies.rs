@@ -52,14 +52,21 @@ pub(super) struct Copies {
 
 impl Copies {
     /// Loads the copies that the browser still has, and adds their offers to `offers`.
-    pub(super) async fn open(browser: Browser, pool: PoolId, records: Records, offers: &Offers) -> Copies {
+    pub(super) fn open(
+        browser: Browser,
+        pool: PoolId,
+        records: Records,
+        offers: &Offers,
+        file_names: &BTreeSet<String>,
+    ) -> Copies {
         let copies = Copies { browser, pool, records, by_root: Rc::default() };
         for stored in copies.records.decode_all_in_table::<StoredCopy>(TABLE) {
             let Ok(root) = Root::try_from(&stored.root[..]) else { continue };
             let (FORMAT_VERSION, Ok(manifest)) = (stored.version, Manifest::decode(root, stored.manifest)) else {
                 continue;
             };
-            let source = copies.find_pack(Arc::new(manifest)).await.filter(|_| !stored.offers.is_empty());
+            let is_whole = !stored.offers.is_empty() && file_names.contains(&copies.pack_name(root));
+            let source = is_whole.then(|| copies.source(Arc::new(manifest)));
             if let Some(source) = &source {
                 let ids = stored.offers.iter().filter_map(|id| id.parse::<EntryId>().ok());
                 offers.0.borrow_mut().extend(ids.map(|id| (id, source.clone())));
@@ -98,7 +105,7 @@ impl Copies {
         let layout = PackLayout::for_manifest(manifest.clone());
         let pack = Pack::open(&self.browser, &self.pack_name(manifest.root()), layout).await.ok()?;
         for (position, item) in (0..).zip(manifest.items()) {
-            let Some(file) = dropped.file(position) else { continue };
+            let Some(file) = dropped.file(&self.browser, position).await else { continue };
             for at in (0..item.size_bytes()).step_by(COPIED_AT_ONCE_BYTES) {
                 let bytes = self.browser.read_blob(file.byte_range(at, COPIED_AT_ONCE_BYTES as u64)).await.ok()?;
                 pack.write_within_item(position, at, &bytes).ok()?;
@@ -107,13 +114,12 @@ impl Copies {
         }
         pack.sync().ok()?;
         drop(pack);
-        self.find_pack(manifest.clone()).await
+        Some(self.source(manifest.clone()))
     }
 
-    async fn find_pack(&self, manifest: Arc<Manifest>) -> Option<Rc<Source>> {
-        let pack = self.browser.file(&self.pack_name(manifest.root())).await.ok()?;
-        let layout = PackLayout::for_manifest(manifest);
-        layout.matches_pack_size(&pack).then(|| Rc::new(Source::from_pack(layout, pack)))
+    fn source(&self, manifest: Arc<Manifest>) -> Rc<Source> {
+        let name = self.pack_name(manifest.root());
+        Rc::new(Source::from_pack(PackLayout::for_manifest(manifest), name))
     }
 
     fn store_record(&self, manifest: &Manifest, offers: Vec<String>) {

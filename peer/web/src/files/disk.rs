@@ -114,14 +114,13 @@ impl Files {
             }
             FileJob::Complete => {
                 self.packs.remove(&root).expect("the manager allocates before it completes").sync()?;
-                let pack = self.browser.file(&name).await?;
                 // A tab has no trash, so a finished download stays until the user deletes it.
                 for old in self.downloads.earlier_downloads(open, &manifest, &record) {
                     if old.is_replaced && old.record.is_unfinished() {
                         self.downloads.retire(open, old.root);
                     }
                 }
-                self.finished.insert(root, Rc::new(Source::from_pack(self.layout(manifest), pack)));
+                self.finished.insert(root, Rc::new(Source::from_pack(self.layout(manifest), name)));
                 Outcome::Completed(Default::default())
             }
             // Remove the download's whole pack file: files can be saved only from a finished pack, so all of an
@@ -143,10 +142,13 @@ impl Files {
         let copies = record.offer.into_iter().flat_map(|id| open.peer().local_copies(id, &manifest));
         // A pack cannot be read while it is written.
         let copies = copies.filter(|it| it.holder != token.root);
-        let copies =
-            copies.filter_map(|it| Some((it.item, self.find_source(it.holder)?.file(it.held_item)?))).collect();
+        let held = Vec::from_iter(copies.filter_map(|it| Some((it, self.find_source(it.holder)?))));
         let (download, browser, pool) = (stored(manifest, record), self.browser.clone(), self.pool);
         self.jobs.push(Box::pin(async move {
+            let mut copies = Vec::new();
+            for (copy, source) in held {
+                copies.extend(source.file(&browser, copy.held_item).await.map(|file| (copy.item, file)));
+            }
             JobResult::Audited(token, audit(&browser, pool, download, earlier, copies).await.map_err(storage_error))
         }));
     }

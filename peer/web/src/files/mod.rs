@@ -22,7 +22,7 @@ mod source;
 mod times;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ use rockpool_peer_core::downloads::{Outcome, RecordState, Token};
 use rockpool_peer_core::{CommandId, EntryId, Manifest, ReadFailure, Recipient, Root, Ticket};
 use rockpool_proto::PoolId;
 
-use crate::browser::{Blob, Browser};
+use crate::browser::{Blob, Browser, storage_error};
 use crate::records::Records;
 use contents::PackContents;
 use copies::Copies;
@@ -99,28 +99,32 @@ pub(crate) enum JobResult {
 
 impl Files {
     /// Loads the stored downloads and checks them against the packs that the browser still has.
-    pub(crate) async fn open(browser: Browser, pool: PoolId, records: Records, offers: Offers) -> Files {
+    pub(crate) async fn open(
+        browser: Browser,
+        pool: PoolId,
+        records: Records,
+        offers: Offers,
+    ) -> Result<Files, ApiError> {
+        let names = js_sys::Array::from(&browser.names().await.map_err(storage_error)?);
+        let names = BTreeSet::from_iter(names.iter().filter_map(|name| name.as_string()));
         let (record_rows, mut stored) = RecordRows::load(&records);
         let mut finished = BTreeMap::new();
         for (root, record) in &mut stored {
-            let pack = match record.manifest.clone() {
-                Some(manifest) => {
-                    Source::find_pack(&browser, pool, PackLayout::new(manifest, &record_rows.contents(*root))).await
+            let name = pack::pack_name(pool, *root);
+            match record.manifest.clone().filter(|_| names.contains(&name)) {
+                Some(manifest) if record.state == RecordState::Finished => {
+                    let layout = PackLayout::new(manifest, &record_rows.contents(*root));
+                    finished.insert(*root, Rc::new(Source::from_pack(layout, name)));
                 }
-                None => None,
-            };
-            match pack {
-                Some(pack) if record.state == RecordState::Finished => drop(finished.insert(*root, Rc::new(pack))),
+                // The audit checks the pack of an unfinished download.
                 Some(_) => {}
-                // The audit checks the pack of an unfinished download, which may not have its full size yet.
-                None if record.is_unfinished() && browser.file(&pack::pack_name(pool, *root)).await.is_ok() => {}
                 None => record.mark_files_lost("the browser no longer has it".into()),
             }
         }
         let (packs, pending_offers, hashing, jobs) = Default::default();
         let downloads = Downloads::new(stored).following_versions();
-        let copies = Copies::open(browser.clone(), pool, records.clone(), &offers).await;
-        Files {
+        let copies = Copies::open(browser.clone(), pool, records.clone(), &offers, &names);
+        Ok(Files {
             browser,
             pool,
             records,
@@ -137,7 +141,7 @@ impl Files {
             file_times: FileTimes::default(),
             is_automatic_due: true,
             jobs,
-        }
+        })
     }
 
     /// Returns the manifests of the finished downloads that this tab can seed.
@@ -183,20 +187,21 @@ impl Files {
     }
 
     /// Returns an offer's locally available files, with names that are safe to save.
-    pub(crate) fn local_files(&self, offer: &str) -> Vec<(Vec<String>, Blob)> {
-        let Some(source) = transfers::parse_root(offer).ok().and_then(|root| self.find_source(root)) else {
-            return Vec::new();
-        };
-        let record = self.downloads.manager().record(source.manifest.root());
-        let may_hide = record.is_none_or(|record| record.destination.hidden);
-        let files = (0..).zip(source.manifest.items()).filter_map(|(at, item)| {
-            let mut path: Vec<String> = item.path.iter().map(|name| name.shown()).collect();
-            if let Some(rest) = path[0].strip_prefix('.').filter(|_| !may_hide) {
-                path[0] = format!("%2E{rest}");
+    pub(crate) fn local_files(&self, offer: &str) -> impl Future<Output = Vec<(Vec<String>, Blob)>> + use<> {
+        let source = transfers::parse_root(offer).ok().and_then(|root| self.find_source(root));
+        let record = source.as_ref().and_then(|it| self.downloads.manager().record(it.manifest.root()));
+        let (may_hide, browser) = (record.is_none_or(|record| record.destination.hidden), self.browser.clone());
+        async move {
+            let (Some(source), mut files) = (source, Vec::new()) else { return Vec::new() };
+            for (at, item) in (0..).zip(source.manifest.items()) {
+                let mut path: Vec<String> = item.path.iter().map(|name| name.shown()).collect();
+                if let Some(rest) = path[0].strip_prefix('.').filter(|_| !may_hide) {
+                    path[0] = format!("%2E{rest}");
+                }
+                files.extend(source.file(&browser, at).await.map(|file| (path, file)));
             }
-            Some((path, source.file(at)?))
-        });
-        files.collect()
+            files
+        }
     }
 
     /// Fails all waiting callers with `why`.

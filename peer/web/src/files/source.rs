@@ -1,6 +1,6 @@
 //! The files that a tab can serve: dropped files, which are read in place, and finished downloads.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -14,9 +14,8 @@ use rockpool_peer_core::transfer::{GROUP_BYTES, range_bytes};
 use rockpool_peer_core::{
     FileName, Item, ItemKind, Manifest, Outboard, OutboardBuilder, ReadFailure, ReadPiece, ReadRange, encode_range,
 };
-use rockpool_proto::PoolId;
 
-use super::pack::{PackLayout, pack_name};
+use super::pack::PackLayout;
 use crate::browser::{Blob, Browser, Picked};
 
 /// Bytes hashed before yielding to other tasks, which takes a few milliseconds.
@@ -36,22 +35,26 @@ pub(crate) struct Source {
 
 enum SourceFiles {
     Dropped(HashMap<u32, Blob>),
-    Packed(PackLayout, Blob),
+    /// A pack with its name. It is opened on first use, since a tab may have thousands.
+    Packed(PackLayout, String, OnceCell<Blob>),
 }
 
 impl Source {
-    pub(super) fn from_pack(layout: PackLayout, pack: Blob) -> Source {
+    pub(super) fn from_pack(layout: PackLayout, name: String) -> Source {
         Source {
             manifest: layout.manifest.clone(),
-            files: SourceFiles::Packed(layout, pack),
+            files: SourceFiles::Packed(layout, name, OnceCell::new()),
             outboards: RefCell::default(),
         }
     }
 
-    /// Returns the pack file that holds a download, for reading, if the browser still has it in full length.
-    pub(super) async fn find_pack(browser: &Browser, pool: PoolId, layout: PackLayout) -> Option<Source> {
-        let pack = browser.file(&pack_name(pool, layout.manifest.root())).await.ok()?;
-        layout.matches_pack_size(&pack).then(|| Source::from_pack(layout, pack))
+    /// Returns a file's data and group hashes, if the browser still has their pack in full length.
+    async fn packed(&self, browser: &Browser, file: u32) -> Option<(Blob, Blob)> {
+        let SourceFiles::Packed(layout, name, pack) = &self.files else { return None };
+        if pack.get().is_none() {
+            let _ = pack.set(browser.file(name).await.ok().filter(|it| layout.matches_pack_size(it))?);
+        }
+        layout.data_and_hash_slices(pack.get()?, file)
     }
 
     /// Hashes dropped files, stopping if `caller` disconnects.
@@ -105,10 +108,10 @@ impl Source {
     }
 
     /// Returns the contents of the file at a manifest position.
-    pub(super) fn file(&self, file: u32) -> Option<Blob> {
+    pub(super) async fn file(&self, browser: &Browser, file: u32) -> Option<Blob> {
         match &self.files {
             SourceFiles::Dropped(files) => files.get(&file).cloned(),
-            SourceFiles::Packed(layout, pack) => layout.data_and_hash_slices(pack, file).map(|(bytes, _)| bytes),
+            SourceFiles::Packed(..) => self.packed(browser, file).await.map(|(bytes, _)| bytes),
         }
     }
 
@@ -152,12 +155,16 @@ impl Source {
         &ReadPiece { file, range, size_bytes, root }: &ReadPiece,
     ) -> Option<Vec<u8>> {
         let lacks_outboard = size_bytes > GROUP_BYTES as u64 && !self.outboards.borrow().contains_key(&file);
-        if lacks_outboard && let SourceFiles::Packed(layout, pack) = &self.files {
-            let hashes = browser.read_blob(layout.data_and_hash_slices(pack, file)?.1).await.ok()?;
+        if lacks_outboard {
+            let hashes = browser.read_blob(self.packed(browser, file).await?.1).await.ok()?;
             self.outboards.borrow_mut().insert(file, Outboard::new(size_bytes, root, hashes.into()).ok()?);
         }
         browser
-            .read_blob(self.file(file)?.byte_range(range.first * GROUP_BYTES as u64, range_bytes(range, size_bytes)))
+            .read_blob(
+                self.file(browser, file)
+                    .await?
+                    .byte_range(range.first * GROUP_BYTES as u64, range_bytes(range, size_bytes)),
+            )
             .await
             .ok()
     }

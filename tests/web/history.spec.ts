@@ -1,0 +1,30 @@
+// A tab whose old history has left IndexedDB and memory.
+
+import { visitAsGuest } from "./steps";
+import { exportStorage } from "./storage";
+import { guestLink, serve } from "./tabs";
+import { expect, message, say, test } from "./world";
+
+test("a tab reads and deletes packed messages across restarts, with nobody else online", async ({ world }) => {
+  const url = await serve(world);
+  const [ann] = await world.pool("ann");
+  const said = [];
+  for (let number = 0; number < 40; number++) said.push(await ann.run("say", `note ${number}. ${"潮".repeat(1_500)}`));
+  const page = await world.visit(await guestLink(world, ann));
+  await visitAsGuest(page, "Gus");
+  await expect(message(page, "note 3.")).toBeAttached();
+  await ann.run("retract", said[3].id);
+  await expect(message(page, "note 3.")).toBeHidden();
+  // Writes are in order, and this one is durable before it is sent.
+  await say(page, "all here");
+  await ann.daemon!.says(/all here/);
+  await ann.run("close");
+
+  await page.goto("about:blank");
+  const { databases, files } = await exportStorage(page.context(), url);
+  const packed = Object.entries(files).find(([name]) => name.startsWith("log-"))![1];
+  expect(packed.length).toBeGreaterThan(160_000);
+  expect(databases.find(({ name }) => name === "rockpool")!.version, "earlier releases must refuse it").toBe(2);
+  await page.goto(url);
+  await expect(message(page, /note \d+\./)).toHaveCount(39);
+});
