@@ -61,6 +61,8 @@ interface Replies extends Record<WithoutResult, void> {
   proposals: Payload<"proposals">;
   people: Payload<"people">;
 
+  active_uploads: Answer<"active_uploads">;
+  clock_lead_ms: Answer<"clock_lead_ms">;
   timeline: Answer<"timeline">;
   read_position: Answer<"read_position">;
   request_files: Answer<"request_files">;

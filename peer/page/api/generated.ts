@@ -37,7 +37,9 @@ export type Answer =
   | { "former_devices": { [key in string]: string } }
   | { "ended_offers": Array<string> }
   | { "request_files": boolean }
-  | { "mailbox_uploads": MailboxUploads };
+  | { "mailbox_uploads": MailboxUploads }
+  | { "active_uploads": Array<UploadView> }
+  | { "clock_lead_ms": number | null };
 
 export type ApiError = { code: ErrorCode, message: string, cause?: string | null, remedy?: Remedy | null };
 
@@ -336,7 +338,9 @@ export type Query =
   | { "kind": "former_devices" }
   | { "kind": "ended_offers", offers: Array<string> }
   | { "kind": "request_files", offers: Array<string> }
-  | { "kind": "mailbox_uploads" };
+  | { "kind": "mailbox_uploads" }
+  | { "kind": "active_uploads" }
+  | { "kind": "clock_lead_ms" };
 
 export type QuotaView = { messages: number, messages_max: number, bytes: number, bytes_max: number };
 

@@ -10,6 +10,7 @@ import { createOfferHistory } from "./history";
 
 /** No event says that a download has ended which a command or another page began. */
 const LOOK_EVERY_MS = 2000;
+const UPLOADS_PER_LOOK = 100;
 /** No event says that another device's offer has expired. */
 const EXPIRY_CHECK_MS = 15_000;
 
@@ -63,6 +64,13 @@ export function createTransfers() {
   });
   // A failure here is that of the connection, which `refresh` reports.
   const refreshUploads = coalesced(async () => void setUploads(await device.ask("uploads", {}).catch(() => [])));
+  let polls = 0;
+  /** The longer the list, the less often it is read, unless somebody is fetching. */
+  async function pollUploads(): Promise<void> {
+    const isDue = ++polls % (1 + Math.floor(uploads().length / UPLOADS_PER_LOOK)) === 0;
+    const wasActive = uploads().some((it) => it.receivers.some(({ state }) => state === "fetching"));
+    if (isDue || wasActive || (await device.ask("active_uploads", {}).catch(() => [])).length) await refreshUploads();
+  }
   const change = <T>(work: Promise<T>) => attempt(work).finally(refresh);
 
   pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
@@ -76,7 +84,7 @@ export function createTransfers() {
   });
   const timer = setInterval(() => {
     if (newestFirst().some(isUnderWay) || (history.isStale() && !document.hidden)) refresh();
-    if (Object.values(offers).some((offer) => offer.this_device)) refreshUploads();
+    if (Object.values(offers).some((offer) => offer.this_device)) void pollUploads();
   }, LOOK_EVERY_MS);
   const expiry = setInterval(() => !document.hidden && Object.keys(offers).length > 0 && refresh(), EXPIRY_CHECK_MS);
   onCleanup(() => ((open = false), clearInterval(timer), clearInterval(expiry)));

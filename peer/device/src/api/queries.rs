@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{MessageView, PastOffer};
+use super::{MessageView, PastOffer, UploadView};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -33,6 +33,10 @@ pub enum Query {
     RequestFiles { offers: Vec<String> },
     /// Returns what this device has yet to leave in the mailbox.
     MailboxUploads,
+    /// Returns the uploads that a device is fetching now.
+    ActiveUploads,
+    /// Returns how far this device's clock is ahead of the cluster's, if that is known.
+    ClockLeadMs,
 }
 
 /// Where a part of the timeline is.
@@ -62,6 +66,8 @@ pub enum Answer {
     EndedOffers(Vec<String>),
     RequestFiles(bool),
     MailboxUploads(MailboxUploads),
+    ActiveUploads(Vec<UploadView>),
+    ClockLeadMs(Option<i64>),
 }
 
 /// A message or an offer. In JSON, only an offer has the key `offer`.

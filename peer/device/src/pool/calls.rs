@@ -150,7 +150,7 @@ impl OpenPool {
                 caller.answer(Ok(Reply::PastOffers(newest_that_fit(found))));
             }
             Request::Uploads => {
-                caller.answer(Ok(Reply::Uploads(newest_that_fit(self.upload_views().into_iter().rev()))))
+                caller.answer(Ok(Reply::Uploads(newest_that_fit(self.upload_views(false).into_iter().rev()))))
             }
             Request::TransferSettings => caller.answer(Ok(self.transfer_settings_reply())),
             Request::LimitRates { upload, download } => caller.answer(self.limit_rates(upload, download)),

@@ -56,7 +56,13 @@ impl OpenPool {
         });
     }
 
-    pub(super) fn warn_of_expired_unsent(&mut self) {
+    pub(super) fn warn_of_deleted_messages(&mut self) {
+        while let Some(device) = self.machine.peer.poll_shortened_chain() {
+            let author = super::view::device_view(self.peer(), device).author;
+            self.warn(format!(
+                "the oldest messages of {author} were deleted here, because they exceed a storage limit"
+            ));
+        }
         let count = self.machine.peer.take_expired_unsent();
         if count > 0 && other_devices(self.peer()).next().is_some() {
             self.warn(format!("{count} of your messages expired before they reached another device"));

@@ -309,7 +309,7 @@ impl OpenPool {
 }
 
 /// Formats a duration approximately, such as "about 5 hours".
-fn approximate_duration(span_ms: u64) -> String {
+pub fn approximate_duration(span_ms: u64) -> String {
     const MINUTE_MS: u64 = 60_000;
     const HOUR_MS: u64 = 60 * MINUTE_MS;
     const DAY_MS: u64 = 24 * HOUR_MS;

@@ -92,6 +92,8 @@ pub use calls::FileRequest;
 pub use downloads::Downloads;
 #[doc(hidden)]
 pub use environment::Environment;
+#[doc(hidden)]
+pub use events::approximate_duration;
 pub use offer_versions::EarlierDownload;
 pub use open::{CloseReason, OpenOptions, OpenPool, Work};
 pub use paths::LinkPath;

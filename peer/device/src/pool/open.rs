@@ -287,7 +287,7 @@ impl OpenPool {
         }
         self.handle_parcel_outputs();
         self.take_shared_settings();
-        self.warn_of_expired_unsent();
+        self.warn_of_deleted_messages();
         self.report_unreachable();
         // Marks and edits of messages have changed, so front ends read the history again.
         if std::mem::replace(&mut self.late_revision, self.machine.peer.log().late_revision()) != self.late_revision {

@@ -27,6 +27,9 @@ impl OpenPool {
                 self.input(Input::Timeout);
                 Ok(Answer::RequestFiles(self.peer().ledger().is_some_and(|it| it.mailbox_files_since().is_some())))
             }
+            Query::ActiveUploads => {
+                Ok(Answer::ActiveUploads(view::first_that_fit(self.upload_views(true).into_iter())))
+            }
             Query::MailboxUploads => Ok(Answer::MailboxUploads(self.mailbox_uploads())),
             Query::Timeline {
                 start: start @ (TimelineStart::Newest | TimelineStart::Before(_)),
@@ -78,7 +81,8 @@ pub(super) fn answer(peer: &Peer, query: &Query, now_ms: u64) -> Result<Answer, 
             let ended = roots.iter().filter(|root| peer.open_offers_of(**root).next().is_none());
             Answer::EndedOffers(ended.map(ToString::to_string).collect())
         }
-        Query::RequestFiles { .. } | Query::MailboxUploads => {
+        Query::ClockLeadMs => Answer::ClockLeadMs(peer.clock_lead_ms()),
+        Query::RequestFiles { .. } | Query::MailboxUploads | Query::ActiveUploads => {
             return Err(ApiError::new(ErrorCode::Invalid, "the pool is not open"));
         }
         Query::FormerDevices => {

@@ -23,10 +23,12 @@ impl OpenPool {
     }
 
     /// Returns this device's open offers, then the downloads that it has served to others.
-    pub(super) fn upload_views(&self) -> Vec<UploadView> {
+    pub(super) fn upload_views(&self, only_active: bool) -> Vec<UploadView> {
         let peer = self.peer();
-        let uploads = peer.uploads(self.machine.time());
-        let mut listed: Vec<(EntryId, &FileOffer)> = view::open_offers(peer);
+        let mut uploads = peer.uploads(self.machine.time());
+        uploads.retain(|(_, it)| !only_active || it.state == UploadState::Fetching);
+        uploads.sort_by_key(|(root, _)| *root);
+        let mut listed: Vec<(EntryId, &FileOffer)> = if only_active { Vec::new() } else { view::open_offers(peer) };
         listed.retain(|(id, _)| id.device == peer.device_id());
         let mut roots = std::collections::BTreeSet::from_iter(listed.iter().map(|(_, offer)| offer.manifest_root));
         for (root, _) in uploads.iter().filter(|(_, it)| it.sent_bytes > 0 || it.state == UploadState::Fetching) {
@@ -35,9 +37,10 @@ impl OpenPool {
                 listed.extend(id.and_then(|id| Some((id, peer.log().offer(id)?))));
             }
         }
-        let followed = Vec::from_iter(
-            peer.offers().into_iter().filter(|(id, _)| self.following(*id).is_some()).map(|(_, it)| it.manifest_root),
-        );
+        let followed = self.followed_offers().filter(|id| !listed.is_empty() && self.following(*id).is_some());
+        let followed = Vec::from_iter(followed.filter_map(|id| Some(peer.log().offer(id)?.manifest_root)));
+        let uploads_of =
+            |root| uploads[uploads.partition_point(|it| it.0 < root)..].iter().take_while(move |it| it.0 == root);
         let receiver = |(_, upload): &(Root, Upload)| ReceiverView {
             device: view::device_view(peer, upload.device),
             state: match upload.state {
@@ -59,7 +62,7 @@ impl OpenPool {
                 is_lost
                     .then(|| "this device has no record of its files; send them again, or get them from another".into())
             }),
-            receivers: uploads.iter().filter(|(root, _)| *root == offer.manifest_root).map(receiver).collect(),
+            receivers: uploads_of(offer.manifest_root).map(receiver).collect(),
         };
         listed.into_iter().map(upload_view).collect()
     }

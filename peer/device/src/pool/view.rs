@@ -240,7 +240,7 @@ pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u6
 
 /// Returns the open file offers, one per manifest root: this device's own offer if there is one, otherwise the newest.
 pub fn open_offers(peer: &Peer) -> Vec<(EntryId, &FileOffer)> {
-    offers_matching(peer, |id| !is_unavailable(peer, id))
+    one_per_root(peer, peer.offers(), |id| !is_unavailable(peer, id))
 }
 
 /// Returns whether an offer comes from an absent browser tab, and neither this device nor a linked one has its files.
@@ -255,16 +255,27 @@ pub(super) fn is_unavailable(peer: &Peer, id: EntryId) -> bool {
 /// Finds the offer to download. A full id, which resumed downloads use, also matches the offer of a browser tab that
 /// has left: the tab may return, and other devices may have all the data.
 pub fn find_offer_to_get<'a>(peer: &'a Peer, id: &str) -> Result<(EntryId, &'a FileOffer), ApiError> {
-    let lapsed =
-        || offers_matching(peer, |_| true).into_iter().find(|(_, offer)| offer.manifest_root.to_string() == id);
+    let lapsed = || one_per_root(peer, offers_with_id(peer, id)?, |_| true).pop();
     find_offer(peer, id).or_else(|error| lapsed().ok_or(error))
 }
 
-fn offers_matching(peer: &Peer, counts: impl Fn(EntryId) -> bool) -> Vec<(EntryId, &FileOffer)> {
+/// Returns the open offers of one content, oldest first, if `id` is a full id.
+fn offers_with_id<'a>(peer: &'a Peer, id: &str) -> Option<Vec<(EntryId, &'a FileOffer)>> {
+    let ids = peer.open_offers_of(super::transfers::parse_root(id).ok()?);
+    let mut offers = Vec::from_iter(ids.filter_map(|id| Some((id, peer.log().offer(id)?))));
+    offers.sort_by_key(|(id, _)| peer.log().place(*id));
+    Some(offers)
+}
+
+fn one_per_root<'a>(
+    peer: &Peer,
+    all: Vec<(EntryId, &'a FileOffer)>,
+    counts: impl Fn(EntryId) -> bool,
+) -> Vec<(EntryId, &'a FileOffer)> {
     let (mut offers, mut positions) = (Vec::<(EntryId, &FileOffer)>::new(), BTreeMap::new());
     let recipient = |id| peer.log().whisper_info(id).map(|whisper| whisper.to);
     let is_shown = |id| counts(id) && !is_blocked(peer, id) && !peer.log().awaits_expiry(id);
-    for (id, offer) in peer.offers().into_iter().filter(|(id, _)| is_shown(*id)) {
+    for (id, offer) in all.into_iter().filter(|(id, _)| is_shown(*id)) {
         let position = *positions.entry(offer.manifest_root).or_insert(offers.len());
         match offers.get_mut(position) {
             // Offering the same files to the same people again replaces the caption.
@@ -298,9 +309,9 @@ pub fn find_offer<'a>(peer: &'a Peer, beginning: &str) -> Result<(EntryId, &'a F
         }
     }
     let wanted = beginning.to_ascii_lowercase();
-    let matching =
-        open_offers(peer).into_iter().filter(|(_, offer)| offer.manifest_root.to_string().starts_with(&wanted));
-    let mut matching: Vec<_> = matching.collect();
+    let mut matching = offers_with_id(peer, &wanted).unwrap_or_else(|| peer.offers());
+    matching.retain(|(_, offer)| offer.manifest_root.to_string().starts_with(&wanted));
+    let mut matching = one_per_root(peer, matching, |id| !is_unavailable(peer, id));
     match (matching.len(), wanted.is_empty()) {
         (1, false) => Ok(matching.remove(0)),
         (0, _) | (_, true) => {
