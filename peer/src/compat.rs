@@ -58,21 +58,24 @@ pub(crate) fn check_and_migrate_home(home: &HomeFolder) -> Result<(), ApiError> 
     }
     // The store cannot be read while an older release has a pool open. A later command will migrate it.
     let Ok(lock) = home.lock_daemon() else { return Ok(()) };
-    record_ledgerless_pools(home, &lock)
+    match store::read_store_summary(&home.store_path()) {
+        Ok(summary) => record_ledgerless_pools(home, &summary, &lock),
+        Err(error @ StoreError::OtherFormat) => Err(ApiError::new(ErrorCode::Disk, error.to_string())),
+        // Ignore a damaged store here: opening a pool reports it, and other commands do not need the store.
+        Err(error) => {
+            tracing::debug!(%error, "the store's pools are not recorded");
+            Ok(())
+        }
+    }
 }
 
 /// Records which of the store's pools have no ledger. Call it before the store is opened, because opening migrates the
 /// store.
-pub(crate) fn record_ledgerless_pools(home: &HomeFolder, _lock: &DaemonLock) -> Result<(), ApiError> {
-    let summary = match store::read_store_summary(&home.store_path()) {
-        Ok(summary) => summary,
-        Err(error @ StoreError::OtherFormat) => return Err(ApiError::new(ErrorCode::Disk, error.to_string())),
-        // Ignore a damaged store here: opening a pool reports it, and other commands do not need the store.
-        Err(error) => {
-            tracing::debug!(%error, "the store's pools are not recorded");
-            return Ok(());
-        }
-    };
+pub(crate) fn record_ledgerless_pools(
+    home: &HomeFolder,
+    summary: &store::Summary,
+    _lock: &DaemonLock,
+) -> Result<(), ApiError> {
     let is_first_time = !is_current_format(home)?;
     let mut old = summary.format_1_pools.clone().unwrap_or_default();
     if is_first_time && summary.format_1_pools.is_some() && !home.has_account_key_file()? {
@@ -136,7 +139,12 @@ mod tests {
         check_and_migrate_home(&home).unwrap();
         home.save_known_pools(&[known_pool(made_up)]).unwrap();
         check_and_migrate_home(&home).unwrap();
-        record_ledgerless_pools(&home, &home.lock_daemon().unwrap()).unwrap();
+        record_ledgerless_pools(
+            &home,
+            &store::read_store_summary(&home.store_path()).unwrap(),
+            &home.lock_daemon().unwrap(),
+        )
+        .unwrap();
         let is_old = |pool| home.unsigned_pool(pool).unwrap().is_some_and(|known| known.is_format_1);
         assert_eq!([OLD_POOL, never_opened, made_up].map(is_old), [true, true, false]);
         assert!(has_ledger(OLD_POOL) && !home.has_ledger(OLD_POOL).unwrap(), "its id only looks like a ledger's");

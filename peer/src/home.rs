@@ -23,7 +23,9 @@
 //!     outboards/             hash trees of offered files
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
 //!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
-//!     following.json          the offers whose changes go out unasked
+//!     POOL.checked           how far the weekly reading of a mirror has come
+//!     devices/POOL/          the home of a further device that mirrors that pool
+//!     following.json         the offers whose changes go out unasked
 //!     trash/                 files that were replaced or removed
 //!     daemon.lock            held by the process that has a pool open
 //!     daemon.sock            that process's local API (see `api`)

@@ -143,6 +143,13 @@ impl PoolDaemon {
             // The caller disconnected just as hashing finished.
             Ok(_) if caller.is_gone() => return,
             Ok(content) => content,
+            // The user may have meant to exclude more, so the earlier terms do not return.
+            Err(error) if self.open.wanted_following(&caller).is_some_and(|it| !it.paths.is_empty()) => {
+                caller.event(Event::Warning {
+                    text: "these paths are not followed now, even if they were before".into(),
+                });
+                return caller.answer(Err(error));
+            }
             Err(error) => return caller.answer(Err(error)),
         };
         if to.is_some() {

@@ -6,11 +6,12 @@ use rockpool_peer_core::downloads::{DiskAction, FileJob, ManagerInput, Outcome, 
 use rockpool_peer_core::{Input, RangeJob, ReadRange, Root, Ticket};
 
 use super::LoopEvent;
-use super::file_jobs::{self, JobOutput, disk_error};
+use super::file_jobs::{self, AtHand, JobOutput, disk_error};
 use super::pool_daemon::PoolDaemon;
 use super::storage::store_error;
 use crate::api::ApiError;
 use crate::files::Download;
+use crate::store::Leftovers;
 
 impl PoolDaemon {
     pub(super) fn run_range_job(&self, job: RangeJob) {
@@ -121,10 +122,19 @@ impl PoolDaemon {
                 let copies = Vec::from_iter(
                     copies.iter().flatten().filter_map(|it| Some((self.storage.sources.get(it.holder)?, it.held_item))),
                 );
+                let leftovers =
+                    record.offer.map(|id| Leftovers { store: self.storage.store.clone(), pool, sender: id.device });
                 let repaired = files.clone().filter(|_| job == FileJob::Complete && self.open.is_mirrored(&record));
                 self.run_job(token, move || {
                     repaired.map_or(Ok(()), |it| it.replace_damaged_files()).map_err(disk_error)?;
-                    let output = file_jobs::run(job, manifest, &record, files, &earlier, &copies, &mut trash);
+                    let output = file_jobs::run(
+                        job,
+                        manifest,
+                        &record,
+                        files,
+                        &AtHand { earlier, copies, leftovers },
+                        &mut trash,
+                    );
                     if let Some(text) = trash.finish() {
                         let _ = loop_events.blocking_send(LoopEvent::Trashed { root: token.root, text, is_early });
                     }

@@ -13,7 +13,7 @@ use super::offers::source_record;
 use super::reuse::{HeldCopy, reuse};
 use crate::api::{self, ApiError, ErrorCode, RenamedView};
 use crate::files::{Destination, DiskError, Download, ItemDiskState, RenameReason, Source, TrashBatch};
-use crate::store::{decode_locations, encode_locations};
+use crate::store::{Leftovers, decode_locations, encode_locations};
 
 /// A job's outcome, with the resources that the event loop takes over.
 pub(super) enum JobOutput {
@@ -31,14 +31,20 @@ pub(super) enum JobOutput {
     },
 }
 
+/// What this device already has, which a download may copy or replace.
+pub(super) struct AtHand {
+    pub(super) earlier: Vec<EarlierDownload>,
+    pub(super) copies: Vec<HeldCopy>,
+    pub(super) leftovers: Option<Leftovers>,
+}
+
 /// Runs a job. `files` are the download's open files, if it has any.
 pub(super) fn run(
     job: FileJob,
     manifest: Arc<Manifest>,
     record: &DownloadRecord,
     files: Option<Arc<Download>>,
-    earlier: &[EarlierDownload],
-    copies: &[HeldCopy],
+    AtHand { earlier, copies, leftovers }: &AtHand,
     trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
     let to = &record.destination;
@@ -62,7 +68,7 @@ pub(super) fn run(
             Outcome::Allocated(files.made())
         }
         (FileJob::Complete, Some(files)) => {
-            return complete(&files, record, earlier, record.options.replace == Replace::SameName, trash);
+            return complete(&files, record, earlier, leftovers.as_ref(), trash);
         }
         (FileJob::Allocate | FileJob::Complete, None) => unreachable!("the manager audits files before it uses them"),
         (FileJob::RemovePartial, Some(files)) => {
@@ -170,13 +176,17 @@ fn complete(
     files: &Download,
     record: &DownloadRecord,
     earlier: &[EarlierDownload],
-    prunes: bool,
+    leftovers: Option<&Leftovers>,
     trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
+    let prunes = record.options.replace == Replace::SameName;
     // The new files must be durable before any old one is removed.
     files.sync_folders()?;
     for (old, manifest) in replaced(earlier) {
         files.replace_files_of(&open(manifest.clone(), old)?, was_created_by(old), prunes, trash)?;
+    }
+    if let Some(leftovers) = leftovers.filter(|_| replaced(earlier).any(|(old, _)| !old.is_unfinished())) {
+        update_leftovers(files, leftovers, if prunes { &[] } else { earlier }, trash)?;
     }
     files.remove_skipped_partial_files();
     files.sync_folders()?;
@@ -189,6 +199,32 @@ fn complete(
     let replaced = earlier.iter().filter(|old| old.is_replaced && (is_whole || old.record.is_unfinished()));
     let replaced = replaced.filter(|old| has_inherited(files, record, &old.record)).map(|old| old.root).collect();
     Ok(JobOutput::Completed { source, locations, paths: files.top_paths(), renamed, replaced })
+}
+
+/// Replaces the leftovers whose names are back, and records those that the `earlier` downloads leave.
+fn update_leftovers(
+    files: &Download,
+    leftovers: &Leftovers,
+    earlier: &[EarlierDownload],
+    trash: &mut TrashBatch,
+) -> Result<(), DiskError> {
+    let gone = files.replace_leftovers(
+        |path| leftovers.get(path).and_then(|it| Some((it.stamp().size_bytes, it.root()?))),
+        trash,
+    )?;
+    let mut changes = Vec::from_iter(gone.into_iter().map(|path| (path, None)));
+    for (old, manifest) in replaced(earlier) {
+        for ((at, item), location) in (0..).zip(manifest.items()).zip(decode_locations(&old.placement)) {
+            let is_dropped = files.manifest().items().binary_search_by(|it| it.path.cmp(&item.path)).is_err();
+            if is_dropped && item.is_file() && old.placement.may_delete(at) {
+                changes.push((location.path(), location.seen));
+            }
+        }
+    }
+    if let Err(error) = leftovers.put(&changes) {
+        tracing::warn!(%error, "cannot store which files a new version lacks");
+    }
+    Ok(())
 }
 
 /// Returns whether a download counts the unchanged files that `old` created as its own. It does not if its audit came before

@@ -20,9 +20,7 @@ impl PoolDaemon {
         let (store, pool) = (self.storage.store.clone(), self.pool);
         self.storage.workers.in_order(move || {
             let record = match own {
-                Some(own) => store.offers(pool).map(|all| {
-                    all.into_iter().find(|(counter, _)| *counter == own).map(|(_, it)| (it.manifest, it.sources))
-                }),
+                Some(own) => store.offer(pool, own).map(|found| found.map(|it| (it.manifest, it.sources))),
                 None => store.download(pool, root).map(|found| found.map(|it| (it.manifest, it.sources))),
             };
             caller.answer(record.map_err(store_error).and_then(|record| {

@@ -67,16 +67,21 @@ impl PoolDaemon {
         }
     }
 
-    /// Looks for changes to the user's downloads that the mirror relies on, and in turn for lost files of its own.
-    pub(super) fn check_mirrored_files(&self) {
-        let roots = self.downloads.standing_in_for_mirror(&self.open).into_iter();
-        let sources = Vec::from_iter(roots.filter_map(|root| Some((root, self.storage.sources.get(root)?))));
+    /// Returns the mirror's whole copies, by ascending root.
+    pub(super) fn mirrored_sources(&self) -> Vec<(Root, Arc<Source>)> {
         let mirrored = self
             .downloads
             .manager()
             .records()
             .filter(|(root, it)| self.open.is_mirrored(it) && self.open.peer().serves_download(*root));
-        let own = Vec::from_iter(mirrored.filter_map(|(root, _)| Some((root, self.storage.sources.get(root)?))));
+        Vec::from_iter(mirrored.filter_map(|(root, _)| Some((root, self.storage.sources.get(root)?))))
+    }
+
+    /// Looks for changes to the user's downloads that the mirror relies on, and in turn for lost files of its own.
+    pub(super) fn check_mirrored_files(&self) {
+        let roots = self.downloads.standing_in_for_mirror(&self.open).into_iter();
+        let sources = Vec::from_iter(roots.filter_map(|root| Some((root, self.storage.sources.get(root)?))));
+        let own = self.mirrored_sources();
         let turns = 1 + own.iter().map(|(_, source)| source.files.len()).sum::<usize>() / FILES_PER_TICK;
         let (own, loop_events) =
             (own.into_iter().skip(self.storage.ticks % turns).step_by(turns), self.loop_events.clone());

@@ -37,6 +37,7 @@ mod lan;
 mod links;
 mod local_files;
 mod mirror;
+mod mirror_check;
 mod offer_updates;
 mod offers;
 mod pool_daemon;

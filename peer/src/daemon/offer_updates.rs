@@ -48,10 +48,10 @@ impl VersionPace {
     }
 }
 
-/// The thread that checks the offered files. It is separate from the workers, since hashing may take minutes.
+/// A thread that checks offered or mirrored files. It is separate from the workers, since hashing may take minutes.
 pub(super) struct RunningCheck {
-    thread: Option<JoinHandle<()>>,
-    progress: Arc<HashProgress>,
+    pub(super) thread: Option<JoinHandle<()>>,
+    pub(super) progress: Arc<HashProgress>,
 }
 
 impl RunningCheck {
@@ -191,6 +191,11 @@ impl PoolDaemon {
             let (root, pace) = (own.root, own.pace);
             let Some(name) = self.replaceable_offer_name(id) else { continue };
             let offer = format!("your offer {name} ({:.12})", root.to_string());
+            let stall = if let Finding::Stalled { why, .. } = &finding { Some(why.clone()) } else { None };
+            if let Some(why) = stall.as_ref().filter(|_| stall != own.stall) {
+                self.open.warn(format!("{offer} is paused, and no new files go out: {why}"));
+            }
+            self.storage.own_offers.entry(id).and_modify(|own| own.stall = stall);
             let finding = match finding {
                 Finding::Changed { changed, suspects, .. } if self.open.following(id).is_none() => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed = suspects);
@@ -229,15 +234,8 @@ impl PoolDaemon {
                             .warn(format!("{offer} is paused: {why}. It resumes by itself; to end it, withdraw it"));
                     }
                 }
-                Finding::Stalled { why, is_whole } => {
-                    let before = match is_whole {
-                        true => self.open.set_offer_paused(root, Some(why.clone())),
-                        false => self.pause_offer(root, why.clone()),
-                    };
-                    if before.as_ref() != Some(&why) {
-                        self.open.warn(format!("{offer} is paused, and no new files go out: {why}"));
-                    }
-                }
+                Finding::Stalled { why, is_whole: true } => _ = self.open.set_offer_paused(root, Some(why)),
+                Finding::Stalled { why, is_whole: false } => _ = self.pause_offer(root, why),
                 Finding::Changed { manifest, source, changed, .. } => {
                     let new = manifest.root().to_string();
                     self.open.warn(format!("{changed} changed, so {offer} has a new version: {new:.12}"));

@@ -71,6 +71,7 @@ impl PoolDaemon {
         self.open.end_retracted_followings();
         self.start_automatic_downloads();
         self.check_mirrored_files();
+        self.check_mirrored_content();
         self.erase_trashed_offers();
         self.storage.remove_unused_spools();
         self.downloads.drop_gone_callers(&self.open);

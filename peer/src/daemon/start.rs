@@ -15,7 +15,7 @@ use super::{LoopEvent, offers};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
 use crate::home::{DaemonLock, Home, HomeFolder};
-use crate::store::{PoolView, Store, StoreError, WriteOutcome, decode_locations};
+use crate::store::{PoolView, Store, StoreError, WriteOutcome, decode_locations, read_store_summary};
 
 /// Number of attempts to take the home's lock, `LOCK_RETRY_DELAY` apart.
 const LOCK_ATTEMPTS: usize = 5;
@@ -83,6 +83,8 @@ pub(super) fn open(
             own_offers,
             downloads: HashMap::new(),
             check: None,
+            mirror_check: None,
+            mirror_pass: None,
             ticks: 0,
             spools,
             store,
@@ -141,13 +143,13 @@ pub(super) fn load(
     let (path, had_store) = (home.store_path(), crate::compat::is_current_format(&home)?);
     let store_error = |error: StoreError| error.with_advice(&path);
     let is_store_lost = had_store && !path.metadata().is_ok_and(|file| file.len() > 0);
-    crate::compat::record_ledgerless_pools(&home, &lock)?;
+    crate::compat::record_ledgerless_pools(&home, &read_store_summary(&path).map_err(store_error)?, &lock)?;
     // Without their records, copies of what was sent would pass for leftovers.
     if is_store_lost && let Err(error) = home.trash().take_copy(&home.spools_path(&pool.to_string())) {
         tracing::warn!(%error, "cannot move the copies of sent files to the trash");
     }
     let keys = DeviceKeys::from_secret(&home.device_secret()?.signing);
-    let store = Store::open(&path).map_err(store_error)?;
+    let store = Store::open_checked(&path).map_err(store_error)?;
     store.put_pool_name(pool, &pool_name).map_err(store_error)?;
     let folder = OutboardFolder::open(home.outboards_path()).map_err(|error| {
         ApiError::new(ErrorCode::Disk, format!("cannot make {}: {error}", home.outboards_path().display()))

@@ -25,6 +25,8 @@ pub(super) struct OwnOffer {
     pub(super) pace: VersionPace,
     /// The files that were found changed, so that they are not hashed at every check.
     pub(super) changed: Suspects,
+    /// Why a followed offer gets no version, as the user was last told.
+    pub(super) stall: Option<String>,
 }
 
 impl OwnOffer {
@@ -35,6 +37,7 @@ impl OwnOffer {
             source: Arc::new(source),
             pace: VersionPace::default(),
             changed: Vec::new(),
+            stall: None,
         }
     }
 }
@@ -47,6 +50,8 @@ pub(super) struct Storage {
     /// The files of the downloads that the download manager has open.
     pub(super) downloads: HashMap<Root, Arc<Download>>,
     pub(super) check: Option<RunningCheck>,
+    pub(super) mirror_check: Option<RunningCheck>,
+    pub(super) mirror_pass: Option<super::mirror_check::Pass>,
     pub(super) ticks: usize,
     /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,
@@ -148,8 +153,8 @@ impl Storage {
 
     /// Waits for pending writes. The home folder's lock is released last, so that its next holder can open the store.
     pub(super) fn close(self) {
-        let Storage { workers, store, lock, check, .. } = self;
-        check.into_iter().for_each(RunningCheck::stop);
+        let Storage { workers, store, lock, check, mirror_check, .. } = self;
+        check.into_iter().chain(mirror_check).for_each(RunningCheck::stop);
         drop(workers);
         if let Err(error) = store.scrub() {
             tracing::warn!(%error, "erased messages stay in the store's file until it is closed the next time");

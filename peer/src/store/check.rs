@@ -15,9 +15,9 @@ use crate::private_file;
 /// The size of redb's page cache.
 const PAGE_CACHE_BYTES: usize = 16 * 1024 * 1024;
 
-pub(super) fn checking_builder() -> Builder {
+pub(super) fn builder() -> Builder {
     let mut builder = Database::builder();
-    builder.set_cache_size(PAGE_CACHE_BYTES).set_check_integrity_on_open(true);
+    builder.set_cache_size(PAGE_CACHE_BYTES);
     builder
 }
 
@@ -39,7 +39,7 @@ pub(super) fn open_unchanged(path: &Path) -> Result<Option<Database>> {
 
 pub(super) fn open_file_unchanged(file: File) -> Result<Database> {
     let (overlay, damaged) = (Overlay::new(file)?, StoreError::Damaged("page"));
-    match catch_unwind(AssertUnwindSafe(|| checking_builder().create_with_backend(overlay))) {
+    match catch_unwind(AssertUnwindSafe(|| builder().set_check_integrity_on_open(true).create_with_backend(overlay))) {
         Ok(Ok(database)) => Ok(database),
         Ok(Err(DatabaseError::Storage(StorageError::Io(error)))) if error.raw_os_error().is_some() => Err(error.into()),
         Ok(Err(error)) => {

@@ -7,6 +7,7 @@
 //! | `offers` | pool, counter of our own entry | [`OfferRecord`]: the file locations of this device's offer |
 //! | `downloads` | pool, manifest root | [`DownloadRecord`]: destination and progress |
 //! | `displaced` | pool, sequence number, manifest root | a finished [`DownloadRecord`] that one of another folder has replaced |
+//! | `leftovers` | pool, sender, path | [`RootRecord`]: a downloaded file that later versions lack |
 //! | `roots` | path | [`RootRecord`]: a file's cached hash and metadata |
 //! | `facts` | name | single values, such as the format version and each pool's name |
 //!
@@ -19,6 +20,7 @@ mod compat;
 mod download_codec;
 mod error;
 mod large_records;
+mod leftovers;
 mod overlay;
 mod pools;
 mod record;
@@ -45,11 +47,12 @@ use crate::private_file;
 
 #[doc(hidden)]
 pub use crate::aliases::store::*;
-pub(crate) use compat::read_store_summary;
 #[cfg(test)]
 pub(crate) use compat::tests::{OLD_POOL, write_store};
+pub(crate) use compat::{Summary, read_store_summary};
 pub(crate) use download_codec::{decode_locations, encode_locations};
 pub use error::StoreError;
+pub(crate) use leftovers::Leftovers;
 pub(crate) use pools::Row;
 pub use record::{DownloadRecord, DownloadState, OfferRecord, RootRecord, SourceRecord};
 pub use view::PoolView;
@@ -60,6 +63,7 @@ const MEMBERS_TABLE: Table = TableDefinition::new("members");
 const OFFERS_TABLE: Table = TableDefinition::new("offers");
 const DOWNLOADS_TABLE: Table = TableDefinition::new("downloads");
 const DISPLACED_TABLE: Table = TableDefinition::new("displaced");
+const LEFTOVERS_TABLE: Table = TableDefinition::new("leftovers");
 const ROOT_HASH_CACHE_TABLE: Table = TableDefinition::new("roots");
 const METADATA_TABLE: Table = TableDefinition::new("facts");
 
@@ -78,12 +82,17 @@ impl Store {
     /// file is refused and left unchanged.
     pub fn open(path: &Path) -> Result<Store> {
         compat::check_format(path)?;
+        Store::open_checked(path)
+    }
+
+    /// Like [`Store::open`], after [`read_store_summary`] has checked the file, which takes time in proportion to its size.
+    pub(crate) fn open_checked(path: &Path) -> Result<Store> {
         let file = private_file::open(path)?;
         rockpool_os::private::restrict(&file)?;
         if file.metadata()?.len() == 0 {
             rockpool_os::folder::sync_path(&path.with_file_name("."))?;
         }
-        Store::initialize(check::checking_builder().create_with_backend(redb::backends::FileBackend::new(file)?)?, path)
+        Store::initialize(check::builder().create_with_backend(redb::backends::FileBackend::new(file)?)?, path)
     }
 
     /// Creates the tables, and migrates an earlier format.
@@ -96,6 +105,7 @@ impl Store {
                 OFFERS_TABLE,
                 DOWNLOADS_TABLE,
                 DISPLACED_TABLE,
+                LEFTOVERS_TABLE,
                 ROOT_HASH_CACHE_TABLE,
             ]) {
                 transaction.open_table(table)?;
@@ -181,6 +191,11 @@ impl Store {
                 Ok((u64::from_be_bytes(counter), decode(&bytes, "offer")?))
             })
             .collect()
+    }
+
+    pub(crate) fn offer(&self, pool: PoolId, counter: u64) -> Result<Option<OfferRecord>> {
+        let table = self.database.begin_read()?.open_table(OFFERS_TABLE)?;
+        table.get(pool_key(pool, &counter.to_be_bytes()).as_slice())?.map(|it| decode(it.value(), "offer")).transpose()
     }
 
     /// Stores the record of one of this device's offers; `None` deletes it.

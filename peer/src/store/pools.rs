@@ -12,8 +12,8 @@ use rockpool_proto::PoolId;
 use super::error::{Result, StoreError};
 use super::scrub::NEEDS_SCRUB_KEY;
 use super::{
-    DISPLACED_TABLE, DOWNLOADS_TABLE, MEMBERS_TABLE, METADATA_TABLE, OFFERS_TABLE, ROOT_HASH_CACHE_TABLE, Store, Table,
-    check, compat, core_table,
+    DISPLACED_TABLE, DOWNLOADS_TABLE, LEFTOVERS_TABLE, MEMBERS_TABLE, METADATA_TABLE, OFFERS_TABLE,
+    ROOT_HASH_CACHE_TABLE, Store, Table, check, compat, core_table,
 };
 
 /// The prefix of the keys in the `facts` table that hold the pools' names. The pool's id follows.
@@ -40,7 +40,7 @@ impl Store {
 
     /// Copies the rows of one pool or of all, as of one moment, into an empty file.
     pub(crate) fn write_snapshot(&self, file: File, pool: Option<PoolId>) -> Result<()> {
-        let copy = check::checking_builder().create_with_backend(FileBackend::new(file)?)?;
+        let copy = check::builder().create_with_backend(FileBackend::new(file)?)?;
         let (from, to) = (self.database.begin_read()?, copy.begin_write()?);
         for table in pool_tables().chain([METADATA_TABLE]) {
             let prefix = pool.as_ref().filter(|_| table.name() != METADATA_TABLE.name()).map_or(&[][..], |it| &it.0);
@@ -120,7 +120,13 @@ impl Store {
 
 /// Returns the tables whose keys begin with a pool's id.
 fn pool_tables() -> impl Iterator<Item = Table> {
-    CoreTable::ALL.map(core_table).into_iter().chain([MEMBERS_TABLE, OFFERS_TABLE, DOWNLOADS_TABLE, DISPLACED_TABLE])
+    CoreTable::ALL.map(core_table).into_iter().chain([
+        MEMBERS_TABLE,
+        OFFERS_TABLE,
+        DOWNLOADS_TABLE,
+        DISPLACED_TABLE,
+        LEFTOVERS_TABLE,
+    ])
 }
 
 fn name_key(pool: PoolId) -> Vec<u8> {

@@ -13,7 +13,7 @@ use cap_std::fs::Dir;
 use rockpool_os::file::{mode, set_mode};
 use rockpool_os::folder::{exchange, file_number};
 use rockpool_peer_core::names::collision_key;
-use rockpool_peer_core::{FileName, Item, ItemKind};
+use rockpool_peer_core::{FileName, Item, ItemKind, Root};
 
 use super::folders::FOLDER_IS_NEEDED;
 use super::rename::rename_no_replace;
@@ -72,6 +72,38 @@ impl Download {
         }
         old.remove_empty_folders(|item| prunes && position_of(item).is_none());
         Ok(())
+    }
+
+    /// Gives finished files the names that unedited files of older versions hold. `left_at` returns the size and root that such
+    /// a file was downloaded with. Returns the paths that have changed.
+    pub(crate) fn replace_leftovers(
+        &self,
+        left_at: impl Fn(&Path) -> Option<(u64, Root)>,
+        trash: &mut TrashBatch,
+    ) -> Result<Vec<PathBuf>> {
+        let in_use =
+            std::cell::LazyCell::new(|| BTreeSet::from_iter(self.state.lock().finished.values().map(|it| folded(it))));
+        let mut replaced = Vec::new();
+        for (position, item) in indexed_files(&self.manifest) {
+            let proper = self.layout.local_path(&item.path);
+            let finished = self.state.lock().finished.get(&position).filter(|it| **it != proper).cloned();
+            if let Some(new_name) = finished.as_deref().and_then(Path::file_name)
+                && let Some((size_bytes, root)) = left_at(&self.root_path.join(&proper))
+                && !in_use.contains(&folded(&proper))
+                && let Some(parent) = self.open_parent_folder(item, IfMissing::Skip)?
+                && let Some((name, _, stamp)) = self.find_identical_file(&parent, item, size_bytes, root)?
+                && name == self.layout.local_name(&item.path)
+            {
+                let discard = |name: &OsStr| trash.take(&parent, name, &self.root_path, &proper);
+                let outcome = keep_chosen_mode(&parent, new_name, &name, self.final_mode(item))
+                    .and_then(|()| replace_if_unedited(&parent, new_name, &name, stamp, discard));
+                if outcome.map_err(|error| self.io_error(Some(item), error))? {
+                    self.set_finished(position, item, &name, None);
+                    replaced.push(self.root_path.join(proper));
+                }
+            }
+        }
+        Ok(replaced)
     }
 
     /// Puts each finished file in the place of whatever had taken its name. In a mirror's folder that is a damaged copy.

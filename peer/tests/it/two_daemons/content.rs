@@ -126,3 +126,19 @@ async fn devices_that_have_each_lost_a_file_supply_the_folder_together() {
         assert_eq!(list_files(&cleo.folder().join("in")), ["trip/a=1", "trip/b=2"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_finds_and_repairs_rot_that_nobody_has_asked_for() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    write_files(ann.folder(), &[("photo", "tide")]);
+    let copy =
+        bob.home.root().join(format!("mirror/{}", hub::POOL)).join(ann.send_to(&bob, &["photo"]).await).join("photo");
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("finished")).await;
+    bob.close().await;
+    fs::write(&copy, "tidy").unwrap();
+    fs::write(bob.home.root().join(format!("{}.checked", hub::POOL)), r#"{"began_ms":1}"#).unwrap();
+    bob.reopen(&hub).await;
+    wait_until(async || fs::read(&copy).is_ok_and(|bytes| bytes == b"tide")).await;
+}

@@ -173,3 +173,34 @@ async fn following_covers_neither_an_export_nor_a_folder_in_place_of_a_file() {
     change(&mut ann, &hub, &[("single/key", "secret")]).await;
     wait_until(async || ann.uploads().await[1].paused.as_ref().is_some_and(|it| it.contains("now a folder"))).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn file_that_returns_replaces_its_unedited_backup() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    let to = bob.folder().join("in/camera");
+    let has_arrived = async |name| to.join(name).exists() && bob.status().await.downloads.is_empty();
+    bob.expect(&["accept", "ann", "--to", "in"], 0, &[]).await;
+    write_files(ann.folder(), &[("camera/1", "old"), ("camera/2", "other")]);
+    ann.send_to(&bob, &["camera", "--follow"]).await;
+    wait_until(async || has_arrived("2").await).await;
+    fs::remove_dir_all(ann.folder().join("camera")).unwrap();
+    change(&mut ann, &hub, &[("camera/3", "three")]).await;
+    wait_until(async || has_arrived("3").await).await;
+    fs::write(to.join("2"), "edit").unwrap();
+    change(&mut ann, &hub, &[("camera/1", "new"), ("camera/2", "again")]).await;
+    wait_until(async || has_arrived("2 (1)").await && !to.join("1 (1)").exists()).await;
+    assert_eq!(list_files(&to), ["1=new", "2=edit", "2 (1)=again", "3=three"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn following_never_stops_without_a_word() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("one/docs/form", "blank"), ("two/docs/form", "blank")]);
+    ann.send_to(&bob, &["one/docs"]).await;
+    ann.send_to(&bob, &["two/docs", "--follow"]).await;
+    change(&mut ann, &hub, &[("two/docs/.rockpoolignore", "x"), ("two/docs/19:20", "")]).await;
+    wait_until(async || ann.run(&["status"]).await.1.contains("no new files go out")).await;
+    ann.expect(&["send", "two/docs", "--follow", "--portable"], 2, &["not followed now"]).await;
+}
