@@ -1,7 +1,7 @@
 //! Commands for signing up, logging in, managing devices and choosing the cluster.
 
 pub(super) mod guests;
-mod linking;
+pub(super) mod linking;
 pub(super) mod recovery;
 pub(super) mod revoke;
 
@@ -146,6 +146,7 @@ pub(super) async fn login(context: &Context, args: LoginArgs) -> Result<(), ApiE
 pub(super) async fn logout(context: &Context) -> Result<(), ApiError> {
     let stranded = stranded::deliver_or_warn(context, Departure::LogOut).await;
     cluster_of(&context.home)?.logout().await?;
+    super::mirror_devices::warn_of_remaining(&context.home, None);
     context.print(&stranded.add_to(json!({ "logged_out": true })), |_| {
         say!("Logged out. Keys and history stay in {}", context.home.root().display())
     });

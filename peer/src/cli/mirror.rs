@@ -20,14 +20,18 @@ const DISK_BYTES_MIN: u64 = 4 * 1024;
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Examples:\n  rockpool mirror reef --disk 20GB\n  rockpool mirror reef\n  rockpool mirror reef --off\n\nTo have the pool open from login on, run first: rockpool service install reef"
+    after_help = "Examples:\n  rockpool mirror reef --disk 20GB\n  rockpool mirror crew --disk 5GB --own-device   a second pool at the same time\n  rockpool mirror reef\n  rockpool mirror reef --off\n\nTo have the pool open from login on, run first: rockpool service install reef"
 )]
 pub(super) struct MirrorArgs {
     /// The pool's name, id or unique id prefix
-    pool: String,
+    pub(super) pool: String,
     /// The disk space to fill, such as 500MB or 20GB. Once a new offer has arrived, the oldest beyond it go to the trash
     #[arg(long, value_name = "SIZE", value_parser = parse_disk_limit)]
     disk: Option<u64>,
+    /// Link a further device on this machine for the pool, since a device has one pool open at a time. Later `mirror`
+    /// commands for the pool go to that device
+    #[arg(long, requires = "disk")]
+    pub(super) own_device: bool,
     /// Stop, and delete the mirrored files, also those in the trash
     #[arg(long, conflicts_with = "disk")]
     off: bool,
@@ -43,6 +47,24 @@ fn parse_disk_limit(text: &str) -> Result<u64, String> {
 }
 
 pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiError> {
+    let Some(home) = super::mirror_devices::find_or_link(&context.home, &args).await? else {
+        return configure(context, args).await;
+    };
+    let (session, path, is_ending) = (home.must_session()?, print::format_path(home.root()), args.off);
+    configure(&Context { home, json: context.json }, args).await?;
+    let name = print::sanitize_line(&session.device_name);
+    match is_ending {
+        _ if context.json => {}
+        true => say!(
+            "Its device {name} still passes on messages. To remove it: rockpool device revoke {:.12}",
+            session.device_id
+        ),
+        false => say!("device  {name}; for other commands, such as service install, add: --home {path}"),
+    }
+    Ok(())
+}
+
+async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> {
     let (home, cluster) = (&context.home, cluster_of(&context.home)?);
     let found = find_pool(&cluster, &args.pool).await;
     let (id, name) = match &found {

@@ -68,6 +68,7 @@ mod mailbox;
 mod manual;
 mod members;
 mod mirror;
+mod mirror_devices;
 mod moderation;
 mod offer_history;
 mod open;

@@ -262,6 +262,7 @@ pub(super) async fn erase(context: &Context, text: &str, yes: bool) -> Result<()
         }
     }
     home.erase_files_of(pool.id)?;
+    super::mirror_devices::warn_of_remaining(home, Some(pool.id));
     context.print(&stranded.add_to(serde_json::json!(pool)), |_| say!("Erased {name} from this device"));
     Ok(())
 }

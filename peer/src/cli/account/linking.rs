@@ -1,14 +1,15 @@
 //! Device linking: `device link` runs on the new device, `device confirm` on one that has the account key.
 
 use rockpool_device::operations::account::parse_link_code;
-use rockpool_proto::limits::DEVICE_LINK_SECONDS;
+use rockpool_proto::limits::{DEVICE_LINK_SECONDS, DISPLAY_NAME_CHARS_MAX};
 use rockpool_seal::link::LinkCode;
 use serde_json::json;
 
-use super::{DeviceArgs, device_identity, print_new_login};
+use super::{DeviceArgs, DeviceKind, device_identity, print_new_login};
 use crate::api::ApiError;
 use crate::cli::{Context, confirm, pasted, print};
-use crate::client::Cluster;
+use crate::client::{Cluster, cluster_of};
+use crate::home::HomeFolder;
 
 pub(super) const HELP: &str = "\
 Example:
@@ -50,4 +51,26 @@ pub(super) async fn confirm_new_device(
         say!("{} has your account's key now", print::sanitize_line(&name))
     });
     Ok(())
+}
+
+/// Links the device of another home on this machine, taking both sides.
+pub(in crate::cli) async fn link_local_device(
+    cluster: &Cluster,
+    home: &HomeFolder,
+    name: &str,
+) -> Result<(), ApiError> {
+    cluster.account_keys().await?;
+    home.save_server(&cluster.home().must_server()?)?;
+    let name = Some(String::from_iter(name.chars().take(DISPLAY_NAME_CHARS_MAX)).trim_end().to_owned());
+    let device = device_identity(&home.device_secret()?, DeviceArgs { name, kind: DeviceKind::Server });
+    let (new, (show, shown)) = (cluster_of(home)?, tokio::sync::oneshot::channel());
+    let link = new.link(&device, |code| {
+        let _ = show.send(code.text());
+        std::future::pending()
+    });
+    let confirm = async {
+        let Ok(code) = shown.await else { return Ok(()) };
+        cluster.confirm_link(&parse_link_code(&code)?, async |_| Ok(())).await.map(drop)
+    };
+    tokio::try_join!(link, confirm).map(drop)
 }

@@ -9,7 +9,7 @@ use rockpool_device::operations::account as operations;
 use super::{device_json, find_device};
 use crate::api::{ApiError, ErrorCode};
 use crate::cli::stranded::{self, Departure, Stranded};
-use crate::cli::{Context, confirm, paths, print, secret};
+use crate::cli::{Context, confirm, mirror_devices, paths, print, secret};
 use crate::client::Cluster;
 use crate::home::HomeFolder;
 use crate::local_client;
@@ -55,6 +55,10 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
     let revoked = operations::revoke_device(cluster, &device.device_id, reload, &print::warn).await?;
     if !context.json {
         say!("{} is revoked", print::sanitize_line(&revoked.name));
+    }
+    match is_own {
+        true => mirror_devices::warn_of_remaining(&context.home, None),
+        false => mirror_devices::warn_of_namesakes(device, &devices),
     }
 
     let has_password = !is_own && !session.is_guest();

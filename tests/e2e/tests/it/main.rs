@@ -21,6 +21,7 @@ mod ledgers;
 mod live;
 mod machines;
 mod mailbox;
+mod mirrors;
 mod nat;
 mod node_failures;
 mod operations;

@@ -1,0 +1,80 @@
+//! The further devices of `mirror --own-device`, whose homes are inside this one's.
+
+use rockpool_device::operations::pools::ensure_trusted;
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::{Device, DeviceType};
+
+use super::known_pools::{find_pool, id_bytes};
+use super::mirror::MirrorArgs;
+use super::print;
+use crate::api::{ApiError, ErrorCode};
+use crate::client::cluster_of;
+use crate::home::{HomeFolder, LoginSession};
+
+const FOLDER: &str = "devices";
+
+fn logged_in(main: &HomeFolder) -> Vec<(HomeFolder, LoginSession)> {
+    let entries = main.root().join(FOLDER).read_dir().into_iter().flatten().flatten();
+    let homes = entries.filter_map(|entry| HomeFolder::open(Some(&entry.path())).ok());
+    homes.filter_map(|home| home.session().ok()?.map(|session| (home, session))).collect()
+}
+
+/// Names the further devices, of one pool or of all, after a command that has ended something for this device alone.
+pub(super) fn warn_of_remaining(main: &HomeFolder, pool: Option<PoolId>) {
+    for (home, session) in logged_in(main) {
+        if pool.is_none_or(|pool| home.root().ends_with(pool.to_string())) {
+            let (name, path) = (print::sanitize_line(&session.device_name), print::format_path(home.root()));
+            note!(
+                "Warning: your device {name} keeps its own login, keys and history. Do the same there, with --home {path}"
+            );
+        }
+    }
+}
+
+/// Names the devices that probably share a machine with a revoked one. Only their names tell.
+pub(super) fn warn_of_namesakes(revoked: &Device, all: &[Device]) {
+    let (prefix, servers) = (format!("{}-", revoked.name), all.iter().filter(|it| it.r#type() == DeviceType::Server));
+    for other in servers.filter(|it| it.revoked_at_us == 0 && it.name.starts_with(&prefix)) {
+        note!("Warning: if {} is on the same machine, revoke it too", print::sanitize_line(&other.name));
+    }
+}
+
+/// Returns the home of the further device that mirrors the pool, and links that if it is asked for.
+pub(super) async fn find_or_link(main: &HomeFolder, args: &MirrorArgs) -> Result<Option<HomeFolder>, ApiError> {
+    let folder = main.root().join(FOLDER);
+    if !args.own_device && !folder.is_dir() {
+        return Ok(None);
+    }
+    let cluster = cluster_of(main)?;
+    let Ok(pool) = find_pool(&cluster, &args.pool).await else {
+        // The files outlast the membership.
+        for (home, _) in logged_in(main) {
+            if super::stored_pools::find_stored(&home, &args.pool).await.is_ok() {
+                return Ok(Some(home));
+            }
+        }
+        return Ok(None);
+    };
+    let id = PoolId(id_bytes(&pool)?);
+    let path = folder.join(id.to_string());
+    if !args.own_device && !path.is_dir() {
+        return Ok(None);
+    }
+    let (home, invalid) = (HomeFolder::open(Some(&path))?, |text| Err(ApiError::new(ErrorCode::Invalid, text)));
+    match (home.revoked_device()?, home.session()?) {
+        (None, Some(_)) => Ok(Some(home)),
+        _ if !args.own_device => Ok(None),
+        (Some(_), _) => invalid(format!(
+            "this pool's earlier device is revoked. Delete its home first: {}",
+            print::format_path(&path)
+        )),
+        _ if main.mirror_limit(id)?.is_some() => {
+            invalid("this device mirrors the pool already. End that first with --off".into())
+        }
+        _ => {
+            ensure_trusted(&cluster, &pool, false).await?;
+            let name = format!("{}-{}", main.must_session()?.device_name, pool.name);
+            super::account::linking::link_local_device(&cluster, &home, &name).await.map(|()| Some(home))
+        }
+    }
+}

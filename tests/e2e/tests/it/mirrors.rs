@@ -1,0 +1,45 @@
+//! One machine as the always-on member of several pools.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rockpool_e2e::{Cluster, Device, wait_until};
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Ends a background process, also after a failure.
+struct Closing(Device);
+
+impl Drop for Closing {
+    fn drop(&mut self) {
+        let _ = self.0.run(&["close", "--yes"]);
+    }
+}
+
+#[test]
+fn a_pool_is_mirrored_by_its_own_device_while_another_is_open() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (cluster, photo) = (Cluster::start(folder.path(), 1)?, folder.path().join("photo"));
+    let (server, laptop) = (
+        Device::new(folder.path(), "server", &cluster.address()?)?,
+        Device::new(folder.path(), "laptop", &cluster.address()?)?,
+    );
+    server.sign_up("ann", "Ann", "correct horse battery staple")?;
+    laptop.link(&server)?;
+    server.must(&["pool", "create", "reef"])?;
+    let crew = server.must(&["pool", "create", "crew"])?;
+    let mut further = Closing(Device::unconfigured(folder.path(), "further"));
+    further.0.home = server.home.join("devices").join(crew["pool_id"].as_str().context("an id")?);
+    let _open = [server.open("reef")?, laptop.open("crew")?];
+    for _ in 0..2 {
+        assert_eq!(server.must(&["mirror", "crew", "--disk", "1MB", "--own-device"])?["open"], true);
+    }
+    assert_eq!(server.must(&["device", "ls"])?.as_array().context("a list")?.len(), 3);
+    std::fs::write(&photo, "tide")?;
+    laptop.must(&["send", photo.to_str().context("UTF-8")?])?;
+    wait_until("the copy", DEADLINE, || (server.must(&["mirror", "crew"]).ok()?["offers"] == 1).then_some(()))?;
+    assert_eq!(server.must(&["status"])?["pool"], "reef");
+    server.must(&["mirror", "crew", "--off"])?;
+    assert!(further.0.must(&["mirror", "crew"])?["disk_bytes"].is_null());
+    Ok(())
+}
