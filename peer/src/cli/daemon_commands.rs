@@ -6,6 +6,7 @@ use crate::api::{
     ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request, StatusView, UploadView,
 };
 use clap::Args;
+use rockpool_device::api::queries::{Answer, Query};
 use rockpool_device::home::StoredWarning;
 use rockpool_proto::limits::MESSAGE_TEXT_CHARS_MAX;
 use std::io::{IsTerminal, Read};
@@ -14,6 +15,8 @@ use std::path::{Path, PathBuf};
 /// Maximum message bytes read from standard input. Far above the message limit, so that the error can state the actual
 /// length.
 const STDIN_MESSAGE_BYTES_MAX: usize = LINE_BYTES_MAX / 2;
+/// The difference from the cluster's clock that `status` mentions.
+const CLOCK_LEAD_MS_MIN: u64 = 120_000;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  rockpool say hello, everybody\n  git log -3 | rockpool say -")]
@@ -67,13 +70,27 @@ pub(super) async fn print_status(context: &Context) -> Result<(), ApiError> {
         #[serde(skip_serializing_if = "Vec::is_empty")]
         uploads: Vec<UploadView>,
         undelivered: usize,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        clock_lead_ms: Option<i64>,
     }
-    match LocalClient::connect(&context.home).await?.request_and_wait(Request::Status, drop).await? {
+    let mut local = LocalClient::connect(&context.home).await?;
+    match local.request_and_wait(Request::Status, drop).await? {
         Reply::Status(status) => {
             let uploads = uploads::noteworthy(&context.home).await;
             let (warnings, undelivered) = (warnings::take(&context.home), delivery::undelivered(&context.home).await);
-            context.print(&StatusWithWarnings { status, warnings, uploads, undelivered }, |it| {
+            let clock_lead_ms = match local.query(&Query::ClockLeadMs).await {
+                Ok(Answer::ClockLeadMs(ms)) => ms.filter(|ms| ms.unsigned_abs() >= CLOCK_LEAD_MS_MIN),
+                _ => None,
+            };
+            context.print(&StatusWithWarnings { status, warnings, uploads, undelivered, clock_lead_ms }, |it| {
                 print::print_pool_status(&it.status);
+                if let Some(ms) = clock_lead_ms {
+                    let span = rockpool_device::pool::approximate_duration(ms.unsigned_abs());
+                    say!(
+                        "clock     {span} {} the cluster's: set the one that is wrong",
+                        if ms > 0 { "ahead of" } else { "behind" }
+                    );
+                }
                 if undelivered > 0 {
                     say!("unsent    {}", delivery::undelivered_text(undelivered));
                 }

@@ -30,12 +30,13 @@ const PRINT_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 const DELIVERY_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Runs the line-mode chat: one thread reads lines, another prints events, and this task coordinates them.
+/// Returns the pool to switch to, if any.
 pub(super) async fn run_chat(
     context: &Context,
     pool: &KnownPool,
     mut events: ReplyReader,
     mut requests: RequestWriter,
-) -> Result<(), ApiError> {
+) -> Result<Option<KnownPool>, ApiError> {
     let no_terminal = |error: ReadlineError| ApiError::new(ErrorCode::Internal, format!("terminal error: {error}"));
     let mut signals = Signals::new()?;
     let (_mode, erases) = (ModeGuard::new(), supports_cursor_movement());
@@ -122,7 +123,7 @@ pub(super) async fn run_chat(
                 }
             }
             line = typed_lines.recv() => {
-                let Some(TypedLine { line, input: typed, go_on }) = line else { return Ok(()) };
+                let Some(TypedLine { line, input: typed, go_on }) = line else { return Ok(None) };
                 if let Some(message) = unread.take() {
                     silent.extend(requests.send(Request::MarkRead { message }).await);
                 }
@@ -130,7 +131,7 @@ pub(super) async fn run_chat(
                 let is_message = typed.message_text().is_some();
                 // No prompt is active here, so print directly. If the daemon has ended, the other branch finds out.
                 match typed {
-                    ChatInput::Quit => return Ok(()),
+                    ChatInput::Quit => return Ok(None),
                     ChatInput::Nothing => {}
                     ChatInput::Help(text) => say!("{text}"),
                     ChatInput::Yes => match wanted.take() {
@@ -148,6 +149,7 @@ pub(super) async fn run_chat(
                     ChatInput::Ask(request) => _ = requests.send(defer_download(request, &mut wanted)).await,
                     ChatInput::Command(line) => match slash::run(context, &pool.pool_id, &line, &mut signals).await {
                         Ok(Outcome::Done) => {}
+                        Ok(Outcome::Open(pool)) => return Ok(Some(pool)),
                         // That is `/close`, which takes no more messages.
                         Ok(Outcome::Ask(request)) => is_closing = requests.send(request).await.is_ok(),
                         Ok(Outcome::Quit) => {
@@ -178,5 +180,5 @@ pub(super) async fn run_chat(
     }
     drop(texts);
     let _ = tokio::time::timeout(PRINT_FLUSH_TIMEOUT, printed).await;
-    ended
+    ended.map(|()| None)
 }

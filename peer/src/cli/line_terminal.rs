@@ -3,10 +3,11 @@
 use std::io::{ErrorKind, Write};
 use std::sync::Arc;
 
-use parking_lot::Mutex;
+use parking_lot::{Condvar, Mutex};
 use rockpool_os::terminal::{Mode, read_until_pause, supports_cursor_movement};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
+use rustyline::validate::{ValidationContext, ValidationResult};
 use rustyline::{CompletionType, Config, ExternalPrinter};
 use tokio::sync::{mpsc, oneshot};
 use unicode_width::UnicodeWidthStr;
@@ -21,9 +22,32 @@ const TEXTS_QUEUED_MAX: usize = 64;
 /// Where Linux cuts a line that it edits itself, as it does for a terminal without cursor movement.
 const KERNEL_LINE_BYTES_MAX: usize = 4_095;
 
-type Editor = rustyline::Editor<LiteralTab, DefaultHistory>;
-/// A terminal without cursor movement has no printer.
-type Printer = Arc<Mutex<Option<Box<dyn ExternalPrinter + Send>>>>;
+type Editor = rustyline::Editor<Hooks, DefaultHistory>;
+
+#[derive(Default)]
+struct Printer {
+    /// A terminal without cursor movement has none.
+    above_prompt: Mutex<Option<Box<dyn ExternalPrinter + Send>>>,
+    /// Set from Enter until the typed line is erased, which would take with it whatever was printed below.
+    is_paused: Mutex<bool>,
+    resumed: Condvar,
+}
+
+impl Printer {
+    fn print(&self, text: &str) {
+        let line = format!("{text}\n");
+        // Printing may wait for the editor, so it must not hold the lock that the editor takes.
+        self.resumed.wait_while(&mut self.is_paused.lock(), |is_paused| *is_paused);
+        if self.above_prompt.lock().as_mut().is_none_or(|printer| printer.print(line).is_err()) {
+            say!("{text}");
+        }
+    }
+
+    fn set_paused(&self, is_paused: bool) {
+        *self.is_paused.lock() = is_paused;
+        self.resumed.notify_one();
+    }
+}
 
 pub(super) struct TypedLine {
     pub line: String,
@@ -43,15 +67,13 @@ pub(super) struct LineTerminal {
 
 impl LineTerminal {
     pub(super) fn spawn(pool_id: String) -> rustyline::Result<LineTerminal> {
-        let printer = Printer::default();
+        let printer = Arc::<Printer>::default();
         let editor = new_editor(DefaultHistory::default(), &printer)?;
         let (texts, mut queued) = mpsc::channel::<String>(TEXTS_QUEUED_MAX);
         let ((done, printed), (lines, typed_lines), shared) = (oneshot::channel(), mpsc::channel(1), printer.clone());
         std::thread::spawn(move || {
             while let Some(text) = queued.blocking_recv() {
-                if shared.lock().as_mut().is_none_or(|printer| printer.print(format!("{text}\n")).is_err()) {
-                    say!("{text}");
-                }
+                shared.print(&text);
             }
             let _ = done.send(());
         });
@@ -60,14 +82,19 @@ impl LineTerminal {
     }
 }
 
-fn new_editor(history: DefaultHistory, printer: &Printer) -> rustyline::Result<Editor> {
+fn new_editor(history: DefaultHistory, printer: &Arc<Printer>) -> rustyline::Result<Editor> {
     let mut editor = Editor::with_history(Config::builder().completion_type(CompletionType::List).build(), history)?;
-    editor.set_helper(Some(LiteralTab));
-    *printer.lock() = editor.create_external_printer().ok().map(|it| Box::new(it) as _);
+    editor.set_helper(Some(Hooks(printer.clone())));
+    *printer.above_prompt.lock() = editor.create_external_printer().ok().map(|it| Box::new(it) as _);
     Ok(editor)
 }
 
-fn read_lines(mut editor: Editor, printer: &Printer, pool_id: &str, lines: &mpsc::Sender<TypedLine>) -> Option<()> {
+fn read_lines(
+    mut editor: Editor,
+    printer: &Arc<Printer>,
+    pool_id: &str,
+    lines: &mpsc::Sender<TypedLine>,
+) -> Option<()> {
     let erases = supports_cursor_movement();
     loop {
         let line = match editor.readline(PROMPT) {
@@ -76,6 +103,7 @@ fn read_lines(mut editor: Editor, printer: &Printer, pool_id: &str, lines: &mpsc
         };
         let Some(line) = line else {
             say!("! not sent: this terminal has cut the line, or it is not UTF-8. Use: rockpool say -");
+            printer.set_paused(false);
             continue;
         };
         let _ = editor.add_history_entry(&line);
@@ -83,11 +111,12 @@ fn read_lines(mut editor: Editor, printer: &Printer, pool_id: &str, lines: &mpsc
         if erases && input.message_text().is_some() {
             erase_entered_line(&line);
         }
-        let takes_secret = matches!(&input, ChatInput::Command(command) if slash::takes_secret(command));
+        printer.set_paused(false);
+        let drops_keys = matches!(&input, ChatInput::Command(command) if slash::drops_keys(command));
         let (go_on, dealt_with) = oneshot::channel();
         lines.blocking_send(TypedLine { line, input, go_on }).ok()?;
         dealt_with.blocking_recv().ok()?;
-        if takes_secret {
+        if drops_keys {
             // What was typed ahead may be the secret. The editor keeps part of it, and has no way to forget that.
             let history = std::mem::take(editor.history_mut());
             drop(editor);
@@ -105,23 +134,28 @@ fn erase_entered_line(line: &str) {
     let _ = write!(out, "\x1b[{rows}A\r\x1b[J").and_then(|()| out.flush());
 }
 
-/// Completes everything with a tab, which the editor would otherwise drop.
-struct LiteralTab;
+struct Hooks(Arc<Printer>);
 
-impl rustyline::completion::Completer for LiteralTab {
+impl rustyline::completion::Completer for Hooks {
     type Candidate = String;
 
+    /// Completes everything with a tab, which the editor would otherwise drop.
     fn complete(&self, _: &str, at: usize, _: &rustyline::Context<'_>) -> rustyline::Result<(usize, Vec<String>)> {
         Ok((at, vec!["\t".into()]))
     }
 }
 
-impl rustyline::hint::Hinter for LiteralTab {
+impl rustyline::hint::Hinter for Hooks {
     type Hint = String;
 }
-impl rustyline::highlight::Highlighter for LiteralTab {}
-impl rustyline::validate::Validator for LiteralTab {}
-impl rustyline::Helper for LiteralTab {}
+impl rustyline::highlight::Highlighter for Hooks {}
+impl rustyline::validate::Validator for Hooks {
+    fn validate(&self, _: &mut ValidationContext<'_>) -> rustyline::Result<ValidationResult> {
+        self.0.set_paused(true);
+        Ok(ValidationResult::Valid(None))
+    }
+}
+impl rustyline::Helper for Hooks {}
 
 /// Restores the terminal mode on drop, since the line-reading thread may still have it in raw mode when the chat ends.
 pub(super) struct ModeGuard {

@@ -9,7 +9,7 @@ use super::local_client::{LocalClient, ReplyReader};
 use super::signals::Signals;
 use super::{Context, known_pools, line_mode, print, screen};
 use crate::api::{ApiError, ErrorCode, Event, Reply, ReplyBody, Request, StatusView};
-use crate::client::cluster_of;
+use crate::client::{Cluster, cluster_of};
 use crate::daemon::{Daemon, DaemonOptions};
 use crate::home::{HomeFolder, KnownPool};
 use crate::local_client::{DAEMON_POLL_INTERVAL, DAEMON_WAIT_TIMEOUT, close_other_pool};
@@ -58,9 +58,10 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     }
     context.home.must_session()?;
     context.home.check_device_key()?;
-    let ice_servers = super::doctor::ice_servers_from_env()?;
+    // A mistake in it must not close the pool that is open.
+    super::doctor::ice_servers_from_env()?;
     let cluster = cluster_of(&context.home)?;
-    let pool = match &args.pool {
+    let mut pool = match &args.pool {
         Some(text) => known_pools::find_pool(&cluster, text).await?,
         None => known_pools::only_pool(&cluster).await?,
     };
@@ -83,11 +84,41 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         )
         .await;
     }
+    while let Some(next) = open_pool(context, &args, &cluster, &pool, full_screen).await? {
+        pool = next;
+    }
+    Ok(())
+}
+
+/// Checks the pool that `/open` names, while the chat can still show why it stays in its own.
+pub(super) async fn choose_next_pool(context: &Context, args: OpenArgs, open_id: &str) -> Result<KnownPool, ApiError> {
+    let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
+    let OpenArgs { pool: Some(name), detach: false, plain: false, web: false, weak: None, trust_cluster, .. } = args
+    else {
+        return invalid("that option works only on the command line");
+    };
+    let cluster = cluster_of(&context.home)?;
+    let pool = known_pools::find_pool(&cluster, &name).await?;
+    if pool.pool_id == open_id {
+        return invalid("this pool is open already. /pool ls lists the others");
+    }
+    ensure_trusted(&cluster, &pool, trust_cluster).await?;
+    super::uploads::confirm_switching_to(context, &pool.pool_id).await.map(|()| pool)
+}
+
+/// Returns the pool to which the chat has switched, if any.
+async fn open_pool(
+    context: &Context,
+    args: &OpenArgs,
+    cluster: &Cluster,
+    pool: &KnownPool,
+    full_screen: bool,
+) -> Result<Option<KnownPool>, ApiError> {
     let leaving =
         |other: &str| note!("Leaving {} first: a device is in one pool at a time", print::sanitize_line(other));
     if let Some(running) = close_other_pool(&context.home, &pool.pool_id, leaving).await? {
         if args.background {
-            return Ok(());
+            return Ok(None);
         }
         // The pool may have been upgraded since the running daemon opened it.
         crate::local_client::request_daemon_reload(&context.home).await;
@@ -98,28 +129,28 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
             context.print(&running, |status| {
                 say!("{} is open already (pid {})", print::sanitize_line(&status.pool), status.pid)
             });
-            return Ok(());
+            return Ok(None);
         }
-        return run_chat_or_print_events(context, &pool, full_screen, None).await;
+        return run_chat_or_print_events(context, pool, full_screen, None).await;
     }
     if args.detach {
-        let status = spawn_background_daemon(context, &pool, args.weak).await?;
+        let status = spawn_background_daemon(context, pool, args.weak).await?;
         context.print(&status, |status| say!("{} is open (pid {})", print::sanitize_line(&status.pool), status.pid));
-        return Ok(());
+        return Ok(None);
     }
     let options = DaemonOptions {
         home: context.home.clone(),
-        cluster,
-        pool: id,
+        cluster: cluster.clone(),
+        pool: PoolId(known_pools::id_bytes(pool)?),
         pool_name: pool.name.clone(),
         weak: args.weak,
-        ice_servers,
+        ice_servers: super::doctor::ice_servers_from_env()?,
     };
     let daemon = Daemon::start(options).await?;
     if args.background {
-        return run_daemon_until_closed(daemon).await;
+        return run_daemon_until_closed(daemon).await.map(|()| None);
     }
-    run_chat_or_print_events(context, &pool, full_screen, Some(daemon)).await
+    run_chat_or_print_events(context, pool, full_screen, Some(daemon)).await
 }
 
 /// Runs the daemon until the pool is closed or a termination signal arrives.
@@ -210,12 +241,15 @@ async fn run_chat_or_print_events(
     pool: &KnownPool,
     full_screen: bool,
     daemon: Option<Daemon>,
-) -> Result<(), ApiError> {
+) -> Result<Option<KnownPool>, ApiError> {
     let signals = Signals::new()?;
     let outcome = match full_screen {
-        true => screen::run(context, &pool.pool_id, None).await.map(|end| {
-            if matches!(end, screen::ChatEnd::PoolClosed) {
+        true => screen::run(context, &pool.pool_id, None).await.map(|end| match end {
+            screen::ChatEnd::Switched(next) => Some(next),
+            screen::ChatEnd::Left => None,
+            screen::ChatEnd::PoolClosed => {
                 note!("{} is closed.", print::sanitize_line(&pool.name));
+                None
             }
         }),
         false => follow_in_lines(context, pool).await,
@@ -223,14 +257,16 @@ async fn run_chat_or_print_events(
     match daemon {
         // A daemon started by this process stops with the chat; one that was already running stays.
         Some(daemon) => {
-            super::uploads::wait_for_receivers(context, signals).await;
+            if !matches!(outcome, Ok(Some(_))) {
+                super::uploads::wait_for_receivers(context, signals).await;
+            }
             daemon.stop().await.and(outcome)
         }
         None => outcome,
     }
 }
 
-async fn follow_in_lines(context: &Context, pool: &KnownPool) -> Result<(), ApiError> {
+async fn follow_in_lines(context: &Context, pool: &KnownPool) -> Result<Option<KnownPool>, ApiError> {
     let (events, mut requests) = LocalClient::connect(&context.home).await?.split();
     requests.send(Request::Subscribe).await?;
     let chat = !context.json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
@@ -240,7 +276,7 @@ async fn follow_in_lines(context: &Context, pool: &KnownPool) -> Result<(), ApiE
     if !context.json {
         note!("Input is not sent: the chat needs a terminal. To send piped text, use: rockpool say -");
     }
-    print_events(context, events).await
+    print_events(context, events).await.map(|()| None)
 }
 
 async fn print_events(context: &Context, mut events: ReplyReader) -> Result<(), ApiError> {

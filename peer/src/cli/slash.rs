@@ -13,6 +13,7 @@ use super::signals::Signals;
 use super::text_arguments::{find_option, text_length, value_count, with_hyphens};
 use super::{Cli, Command, Context};
 use crate::api::{ApiError, ErrorCode, Request};
+use crate::home::KnownPool;
 
 /// How long to wait for a signal that ended a command to reach the chat's listener too.
 const SIGNAL_DELIVERY_GRACE: Duration = Duration::from_millis(10);
@@ -22,7 +23,7 @@ const COMMAND_CLEANUP_TIMEOUT: Duration = Duration::from_millis(500);
 /// The names of all commands, for `/help`.
 pub(super) fn command_names() -> String {
     let cli = Cli::command();
-    let shown = cli.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "open");
+    let shown = cli.get_subcommands().filter(|command| !command.is_hide_set());
     shown.map(|command| format!("/{}", command.get_name())).collect::<Vec<_>>().join(" ")
 }
 
@@ -32,8 +33,13 @@ pub(super) fn is_command(name: &str) -> bool {
     is_chat_only || Cli::command().find_subcommand(name).is_some()
 }
 
+/// Returns whether keys that are typed while a command runs must be dropped: they may be a secret, or meant for another pool.
+pub(super) fn drops_keys(line: &str) -> bool {
+    line.split_whitespace().next() == Some("open") || takes_secret(line)
+}
+
 /// Returns whether a command may ask for a secret. Each such command has an option to read it from a file instead.
-pub(super) fn takes_secret(line: &str) -> bool {
+fn takes_secret(line: &str) -> bool {
     let cli = Cli::command();
     let command = line.split_whitespace().fold(&cli, |command, word| command.find_subcommand(word).unwrap_or(command));
     let mut options = command.get_arguments().filter_map(clap::Arg::get_long);
@@ -56,7 +62,7 @@ pub(super) async fn run(context: &Context, pool: &str, line: &str, signals: &mut
     let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
     match cli.command {
         _ if cli.common.home.is_some() => invalid("--home cannot be used in the chat, only on the command line"),
-        Command::Open(_) => invalid("a device is in one pool at a time: /quit, then rockpool open POOL"),
+        Command::Open(args) => super::open::choose_next_pool(context, args, pool).await.map(Outcome::Open),
         Command::Close(args) => {
             super::uploads::confirm_cutting_off(context, None, args.yes).await?;
             super::delivery::confirm_leaving(context, args.yes).await.map(|_| Outcome::Ask(Request::Close))
@@ -98,6 +104,7 @@ pub(super) fn completions_after(words: &[String]) -> Vec<String> {
 pub(super) enum Outcome {
     Done,
     Ask(Request),
+    Open(KnownPool),
     Quit,
 }
 

@@ -3,6 +3,9 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use rockpool_device::api::queries::{Answer, Query};
+use tokio::sync::watch;
+
 use super::confirm::confirm;
 use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
@@ -47,6 +50,21 @@ pub(super) async fn noteworthy(home: &HomeFolder) -> Vec<UploadView> {
     uploads.iter_mut().for_each(|upload| upload.receivers.retain(|it| it.state == ReceiverState::Fetching));
     uploads.retain(|upload| upload.paused.is_some() || !upload.receivers.is_empty());
     uploads
+}
+
+/// Follows the uploads that are being fetched, for as long as the daemon can tell.
+pub(super) fn watch_active(home: HomeFolder, interval: Duration) -> watch::Receiver<Vec<UploadView>> {
+    let (sender, active) = watch::channel(Vec::new());
+    tokio::spawn(async move {
+        let Ok(mut local) = LocalClient::connect(&home).await else { return };
+        while !sender.is_closed()
+            && let Ok(Answer::ActiveUploads(now)) = local.query(&Query::ActiveUploads).await
+        {
+            sender.send_if_modified(|shown| std::mem::replace(shown, now).len() + shown.len() > 0);
+            tokio::time::sleep(interval).await;
+        }
+    });
+    active
 }
 
 pub(super) fn status_lines(upload: &UploadView) -> Vec<String> {

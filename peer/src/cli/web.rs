@@ -58,14 +58,14 @@ pub(super) async fn run(context: &Context, args: WebArgs, first: Option<InitialP
                 print_page_url(context, &args, &url, "Ctrl-C ends the page.");
                 tokio::select! {
                     _ = web::serve(listener, tokens, device.clone()) => {}
-                    () = run_terminal_chat(context, first, &url) => {}
+                    () = run_terminal_chat(context, &device, first, &url) => {}
                 }
             }
             ServerClaim::Theirs(url) => {
                 print_page_url(context, &args, &url, "An earlier \"rockpool web\" goes on serving the page.");
                 tokio::select! {
                     closed = device.wait_until_closed() => closed?,
-                    () = run_terminal_chat(context, first, &url) => {}
+                    () = run_terminal_chat(context, &device, first, &url) => {}
                 }
             }
         }
@@ -84,9 +84,16 @@ pub(super) async fn run(context: &Context, args: WebArgs, first: Option<InitialP
 
 /// Runs the terminal chat, and returns only when the user leaves it. The page is still served after the pool closes,
 /// since it may open another.
-async fn run_terminal_chat(context: &Context, first: Option<InitialPool<'_>>, url: &str) {
-    if let Some(InitialPool { pool, full_screen: true, .. }) = first {
+async fn run_terminal_chat(context: &Context, device: &Device, first: Option<InitialPool<'_>>, url: &str) {
+    let mut next = first.filter(|it| it.full_screen).map(|it| it.pool.clone());
+    while let Some(pool) = next.take() {
         match screen::run(context, &pool.pool_id, Some(url)).await {
+            Ok(screen::ChatEnd::Switched(pool)) => {
+                let opened = async {
+                    device.open_pool(parse_id(&pool.pool_id)?, &pool.name, first.and_then(|it| it.weak)).await
+                };
+                next = opened.await.map_err(|error| print::warn(error.message)).ok().map(|_| pool);
+            }
             Ok(screen::ChatEnd::Left) => return,
             Ok(screen::ChatEnd::PoolClosed) => note!("{} is closed.", print::sanitize_line(&pool.name)),
             Err(error) => print::warn(error.message),

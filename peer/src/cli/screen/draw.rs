@@ -177,7 +177,17 @@ fn transfer_rows(state: &State, columns: usize) -> Vec<Row> {
         }
         .format_line(columns)
     });
-    hashing.chain(downloads).map(|line| Line::from(line).cyan()).collect()
+    let uploads = state.uploads.iter().flat_map(|upload| {
+        upload.receivers.iter().map(move |receiver| {
+            let (what, note) = (
+                format!("↑ {:.16}", sanitize_line(&upload.name)),
+                format!("to {}", sanitize_line(&receiver.device.author)),
+            );
+            let (done, total) = (receiver.sent_bytes.min(upload.bytes), upload.bytes);
+            ProgressSnapshot { what: &what, done, total, speed: 0.0, note: &note }.format_line(columns)
+        })
+    });
+    hashing.chain(downloads).chain(uploads).map(|line| Line::from(line).cyan()).collect()
 }
 
 /// Renders the member list: online members with their devices and routes, then offline members.

@@ -144,7 +144,7 @@ impl State {
             ChatInput::Command(line) => {
                 let number = self.commands.keys().next_back().map_or(0, |last| last + 1);
                 self.commands.insert(number, line.split_whitespace().next().unwrap_or_default().to_owned());
-                self.secret_command = crate::cli::slash::takes_secret(&line).then_some(number);
+                self.secret_command = crate::cli::slash::drops_keys(&line).then_some(number);
                 self.effects.push(Effect::Run(number, line));
             }
         }

@@ -23,10 +23,11 @@ mod terminal;
 mod transcript;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::LazyLock;
 
 use ratatui::crossterm::event;
 use rockpool_os::signal::JobControl;
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -42,11 +43,13 @@ use super::signals::{self, Signals};
 use super::slash::{self, Outcome};
 use super::{Context, chat_input, paths};
 use crate::api::{ApiError, ErrorCode, Event, ReplyBody, ReplyLine};
+use crate::home::KnownPool;
 use crate::local_client::{LocalClient, ReplyReader, RequestWriter};
 
 /// The reason why the chat ended.
-#[derive(PartialEq, Eq)]
 pub(super) enum ChatEnd {
+    /// The user has asked for another pool.
+    Switched(KnownPool),
     Left,
     PoolClosed,
 }
@@ -78,7 +81,9 @@ pub(super) async fn run(context: &Context, pool_id: &str, page: Option<&str>) ->
         stops: BTreeMap::new(),
         answer_senders: VecDeque::new(),
     };
-    let mut keys = spawn_key_reader();
+    // The reader cannot be stopped, so the chat of the next pool takes it over.
+    static KEYS: LazyLock<Mutex<mpsc::Receiver<event::Event>>> = LazyLock::new(|| spawn_key_reader().into());
+    let mut keys = KEYS.lock().await;
     let end = driver.run_event_loop(events, &mut keys, signals).await;
     let is_cut_off = !driver.has_user_quit;
     if is_cut_off {
@@ -131,6 +136,7 @@ impl Driver<'_> {
         let mut ticks = interval(TICK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut next_frame, mut changed) = (Instant::now(), true);
+        let mut uploads = super::uploads::watch_active(self.context.home.clone(), TICK_INTERVAL);
         let mut last_stored = Instant::now();
         loop {
             if self.unconfirmed.is_empty() {
@@ -164,8 +170,12 @@ impl Driver<'_> {
                     Some(line) => self.on_reply(line),
                     None => return Ok(ChatEnd::PoolClosed),
                 },
+                Ok(()) = uploads.changed() => self.state.uploads.clone_from(&uploads.borrow()),
                 () = self.redirect.wait_for_output() => self.drain_redirected_output(),
-                Some(Ok((number, outcome))) = self.commands.join_next() => self.on_command_end(number, outcome),
+                Some(Ok((number, outcome))) = self.commands.join_next() => match outcome {
+                    Ok(Outcome::Open(pool)) => return Ok(ChatEnd::Switched(pool)),
+                    outcome => self.on_command_end(number, outcome),
+                },
                 is_quit = job.next_is_quit() => match is_quit {
                     true => return Ok(ChatEnd::Left),
                     false => self.terminal.resume().map_err(terminal_error)?,
@@ -257,9 +267,9 @@ impl Driver<'_> {
         let (context, pool) = (Context { home: self.context.home.clone(), json: false }, self.state.pool_id.clone());
         let stop = CancellationToken::new();
         self.stops.insert(number, stop.clone().drop_guard());
-        let takes_secret = self.state.secret_command == Some(number);
+        let drops_keys = self.state.secret_command == Some(number);
         self.commands.spawn_blocking(move || {
-            if takes_secret {
+            if drops_keys {
                 // Keys that came with the command are dropped meanwhile, even if it fails at once.
                 std::thread::sleep(chat_input::INPUT_PAUSE);
             }

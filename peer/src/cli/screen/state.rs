@@ -12,6 +12,7 @@ use super::scroll::Scroll;
 use super::transcript::{NoteStyle, Transcript};
 use crate::api::{
     ApiError, Event, MemberView, MessageView, OfferView, ProgressView, Reply, ReplyBody, Request, StatusView,
+    UploadView,
 };
 use crate::cli::{chat_input, output_redirect, print};
 
@@ -62,6 +63,7 @@ pub(super) struct State {
     pub offers: Vec<OfferView>,
     /// Download progress by offer id.
     pub downloads: BTreeMap<String, ProgressView>,
+    pub uploads: Vec<UploadView>,
     /// Bytes hashed and total bytes of each offer being prepared, by request id.
     pub hashing: BTreeMap<u64, (u64, u64)>,
     pub transcript: Transcript,
@@ -71,7 +73,7 @@ pub(super) struct State {
     pub pane: Size,
     pub editor: Editor,
     pub questions: VecDeque<Question>,
-    /// The running command that may ask for a secret. Keys that miss its prompts must not become a message.
+    /// The running command that may ask for a secret, or switches pools. Keys that miss its prompts must not become a message.
     pub secret_command: Option<u64>,
     /// Names of the running commands, by number.
     pub commands: BTreeMap<u64, String>,

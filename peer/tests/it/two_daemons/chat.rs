@@ -184,6 +184,20 @@ async fn line_mode_can_be_selected_and_shows_own_messages_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn line_mode_erases_the_typed_line_and_no_message_that_arrives_meanwhile() {
+    let hub = Hub::start().await;
+    let ann = TestDevice::open(&hub, "ann").await;
+    let pty = open_chat(&ann, "--plain").await;
+    pty.resize(100, 1_000);
+    for round in 0..100 {
+        let news = [0, 1, 2].map(|number| format!("news {round}.{number}"));
+        futures::future::join_all(news.iter().map(|text| ann.send_text(text))).await;
+        pty.type_keys(&format!("typed {round}.\r")).wait_for_text(&[&format!("device> typed {round}.")]).await;
+    }
+    pty.wait_until("all news", |text| text.matches("news").count() == 300).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_line_typed_during_an_event_burst_is_sent() {
     let hub = Hub::start().await;
     let ann = TestDevice::open(&hub, "ann").await;
@@ -208,6 +222,37 @@ async fn lines_that_arrive_at_once_are_all_stored_before_the_chat_ends() {
         pty.type_keys(&format!("{}\r/quit\r", lines.join("\r"))).wait_for_text(&["ended with 0"]).await;
         assert_eq!(stored_texts(&ann).await, lines);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_switches_the_chat_to_another_pool() {
+    for option in ["", "--plain"] {
+        let hub = Hub::start().await;
+        let ann = TestDevice::open(&hub, "ann").await;
+        let pty = open_chat(&ann, option).await;
+        let mut pools = ann.home.known_pools().unwrap();
+        pools.push(KnownPool { pool_id: "71".repeat(16), name: "crew".into(), ..pools[0].clone() });
+        ann.home.save_known_pools(&pools).unwrap();
+        pty.type_keys("/open crew --trust-cluster\rfor the crew\r").wait_for_text(&["crew is open", "\n>"]).await;
+        pty.type_keys("ahoy\r").wait_for_text(&[":1 ", "ahoy"]).await;
+        ann.expect(&["status"], 0, &["crew"]).await;
+        pty.type_keys("/close --yes\r").wait_for_text(&["ended with 0"]).await;
+        assert!(pty.is_restored());
+        assert!(!ann.expect(&["history", "--pool", "test"], 0, &[]).await.contains("for the crew"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn chat_shows_an_upload_while_it_runs() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    fs::write(ann.folder().join("chart"), pseudo_random_bytes(1, 8 << 20)).unwrap();
+    let (offer, pty) = (ann.send_to(&bob, &["chart"]).await, open_chat(&ann, "").await);
+    ann.send_request(Request::LimitRates { upload: Some(100_000), download: None }).await.unwrap();
+    let _download = bob.start_download(&offer, &bob.folder().join("in"), 0).await;
+    pty.wait_for_text(&["↑ chart", "to bob"]).await;
+    ann.send_request(Request::LimitRates { upload: Some(0), download: None }).await.unwrap();
+    pty.wait_until_text_gone("↑ chart").await;
 }
 
 async fn open_chat(device: &TestDevice, option: &str) -> Pty {
