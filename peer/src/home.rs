@@ -20,6 +20,7 @@
 //!     unsigned-pools.json    pools from before ledgers, with their owners' devices
 //!     format                 the home's format version; absent until this release has seen its store
 //!     store.redb             message log, offers, downloads
+//!     store.checked          when a large store was last verified
 //!     outboards/             hash trees of offered files
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
 //!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files

@@ -12,9 +12,10 @@ test("a tab reads and deletes packed messages across restarts, with nobody else 
   for (let number = 0; number < 40; number++) said.push(await ann.run("say", `note ${number}. ${"潮".repeat(1_500)}`));
   const page = await world.visit(await guestLink(world, ann));
   await visitAsGuest(page, "Gus");
-  await expect(message(page, "note 3.")).toBeAttached();
+  await expect(message(page, "note 39.")).toBeAttached();
   await ann.run("retract", said[3].id);
-  await expect(message(page, "note 3.")).toBeHidden();
+  await ann.run("say", "one fewer");
+  await expect(message(page, "one fewer")).toBeAttached();
   // Writes are in order, and this one is durable before it is sent.
   await say(page, "all here");
   await ann.daemon!.says(/all here/);
@@ -26,5 +27,8 @@ test("a tab reads and deletes packed messages across restarts, with nobody else 
   expect(packed.length).toBeGreaterThan(160_000);
   expect(databases.find(({ name }) => name === "rockpool")!.version, "earlier releases must refuse it").toBe(2);
   await page.goto(url);
-  await expect(message(page, /note \d+\./)).toHaveCount(39);
+  await page.getByRole("button", { name: "Search" }).click();
+  await page.getByRole("searchbox").fill("note");
+  await page.keyboard.press("Enter");
+  await expect(page.getByText("39 results")).toBeVisible();
 });

@@ -90,7 +90,8 @@ impl PoolDaemon {
     }
 
     /// Answers all callers and leaves the pool. Returns the storage, which is still open.
-    pub(super) async fn close(self, ending: CloseReason) -> (Result<(), ApiError>, Storage) {
+    pub(super) async fn close(mut self, ending: CloseReason) -> (Result<(), ApiError>, Storage) {
+        self.storage.last_check.take_if(|_| ending.failure().is_some());
         let gone = ending.refusal();
         self.pending_offers.into_values().for_each(|offer| offer.caller.answer(Err(gone.clone())));
         self.downloads.close(&gone);

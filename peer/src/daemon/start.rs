@@ -15,7 +15,7 @@ use super::{LoopEvent, offers};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
 use crate::home::{DaemonLock, Home, HomeFolder};
-use crate::store::{PoolView, Store, StoreError, WriteOutcome, decode_locations, read_store_summary};
+use crate::store::{LastCheck, PoolView, Store, StoreError, WriteOutcome, decode_locations, read_store_summary};
 
 /// Number of attempts to take the home's lock, `LOCK_RETRY_DELAY` apart.
 const LOCK_ATTEMPTS: usize = 5;
@@ -29,6 +29,7 @@ pub(super) struct LoadedState {
     loop_events: mpsc::Sender<LoopEvent>,
     lock: DaemonLock,
     pub(super) store: Store,
+    last_check: LastCheck,
     sources: Arc<Sources>,
     restored: RestoredState,
     own_offers: BTreeMap<EntryId, OwnOffer>,
@@ -87,6 +88,7 @@ pub(super) fn open(
             mirror_pass: None,
             ticks: 0,
             spools,
+            last_check: Some(loaded.last_check),
             store,
             lock,
         },
@@ -143,6 +145,7 @@ pub(super) fn load(
     let (path, had_store) = (home.store_path(), crate::compat::is_current_format(&home)?);
     let store_error = |error: StoreError| error.with_advice(&path);
     let is_store_lost = had_store && !path.metadata().is_ok_and(|file| file.len() > 0);
+    let last_check = LastCheck::before_opening(&path);
     crate::compat::record_ledgerless_pools(&home, &read_store_summary(&path).map_err(store_error)?, &lock)?;
     // Without their records, copies of what was sent would pass for leftovers.
     if is_store_lost && let Err(error) = home.trash().take_copy(&home.spools_path(&pool.to_string())) {
@@ -206,6 +209,7 @@ pub(super) fn load(
         loop_events,
         lock,
         store,
+        last_check,
         sources,
         restored,
         own_offers,

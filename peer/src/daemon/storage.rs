@@ -15,7 +15,7 @@ use super::source_check::Suspects;
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{Download, Source, Sources, Spool, Workers};
 use crate::home::{DaemonLock, HomeFolder};
-use crate::store::{Store, StoreError};
+use crate::store::{LastCheck, Store, StoreError};
 
 /// An offer made by this device, with the files that serve it.
 pub(super) struct OwnOffer {
@@ -61,6 +61,8 @@ pub(super) struct Storage {
     pub(super) settle_time: Duration,
     pub(super) spools: PathBuf,
     pub(super) store: Store,
+    /// `None` once the pool has failed, perhaps because of the store.
+    pub(super) last_check: Option<LastCheck>,
     pub(super) lock: DaemonLock,
 }
 
@@ -153,12 +155,13 @@ impl Storage {
 
     /// Waits for pending writes. The home folder's lock is released last, so that its next holder can open the store.
     pub(super) fn close(self) {
-        let Storage { workers, store, lock, check, mirror_check, .. } = self;
+        let Storage { workers, store, lock, check, mirror_check, last_check, .. } = self;
         check.into_iter().chain(mirror_check).for_each(RunningCheck::stop);
         drop(workers);
         if let Err(error) = store.scrub() {
             tracing::warn!(%error, "erased messages stay in the store's file until it is closed the next time");
         }
+        last_check.into_iter().for_each(LastCheck::record);
         drop(lock);
     }
 }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use prost::encoding::message;
 use rockpool_peer_core::downloads::{
     Destination, DownloadRecord as ManagedRecord, Options, Placement, RecordState, Replace,
 };
 use rockpool_peer_core::{DownloadJournal, EntryId, Manifest, Root};
 use rockpool_proto::DeviceId;
 
-use super::large_records::append_sources;
 use super::record::{DownloadRecord, DownloadState, SourceRecord};
 
 /// The values of [`DownloadRecord::replace`], by their stored numbers.
@@ -25,8 +25,9 @@ struct Locations {
 }
 
 pub(crate) fn encode_locations(sources: impl Iterator<Item = impl Borrow<SourceRecord>> + Clone) -> Bytes {
-    let mut encoded = Vec::new();
-    append_sources(1, sources, &mut encoded);
+    let mut encoded =
+        Vec::with_capacity(sources.clone().map(|it| message::encoded_len::<SourceRecord>(1, it.borrow())).sum());
+    sources.for_each(|it| message::encode::<SourceRecord>(1, it.borrow(), &mut encoded));
     encoded.into()
 }
 
@@ -138,9 +139,10 @@ mod tests {
             replace: 2,
         });
         for stored in full.chain([DownloadRecord::default()]) {
-            let encoded = crate::store::large_records::encode_download(stored.clone().into_managed(manifest.root()));
-            assert_eq!(DownloadRecord::decode(&encoded[..]).unwrap(), stored);
-            assert_eq!(DownloadRecord::from_managed(stored.clone().into_managed(manifest.root())), stored);
+            let (folder, pool) = (tempfile::tempdir().unwrap(), rockpool_proto::PoolId([1; 16]));
+            let store = crate::store::Store::open(&folder.path().join("store.redb")).unwrap();
+            store.put_managed_download(pool, manifest.root(), stored.clone().into_managed(manifest.root())).unwrap();
+            assert_eq!(store.download(pool, manifest.root()).unwrap(), Some(stored));
         }
     }
 }

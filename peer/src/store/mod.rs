@@ -7,11 +7,12 @@
 //! | `offers` | pool, counter of our own entry | [`OfferRecord`]: the file locations of this device's offer |
 //! | `downloads` | pool, manifest root | [`DownloadRecord`]: destination and progress |
 //! | `displaced` | pool, sequence number, manifest root | a finished [`DownloadRecord`] that one of another folder has replaced |
+//! | `parts` | the key and table of one of those three, number | the rest of a large record |
 //! | `leftovers` | pool, sender, path | [`RootRecord`]: a downloaded file that later versions lack |
 //! | `roots` | path | [`RootRecord`]: a file's cached hash and metadata |
 //! | `facts` | name | single values, such as the format version and each pool's name |
 //!
-//! redb commits with one fsync, and the file's checksums are verified whenever it is opened. The core's records go
+//! redb commits with one fsync, and the file's checksums are verified before it is opened (`check`). The core's records go
 //! through [`Writer`], a thread that group-commits everything queued, so that a burst of messages costs one fsync. The
 //! core reads them through a [`PoolView`].
 
@@ -42,11 +43,13 @@ use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{AccountId, PoolId};
 
 use self::error::Result;
+use self::large_records::{PARTS_MARK, remove_parts, with_parts};
 use crate::files::{FileStamp, RootCache};
 use crate::private_file;
 
 #[doc(hidden)]
 pub use crate::aliases::store::*;
+pub(crate) use check::LastCheck;
 #[cfg(test)]
 pub(crate) use compat::tests::{OLD_POOL, write_store};
 pub(crate) use compat::{Summary, read_store_summary};
@@ -63,6 +66,7 @@ const MEMBERS_TABLE: Table = TableDefinition::new("members");
 const OFFERS_TABLE: Table = TableDefinition::new("offers");
 const DOWNLOADS_TABLE: Table = TableDefinition::new("downloads");
 const DISPLACED_TABLE: Table = TableDefinition::new("displaced");
+const PARTS_TABLE: Table = TableDefinition::new("parts");
 const LEFTOVERS_TABLE: Table = TableDefinition::new("leftovers");
 const ROOT_HASH_CACHE_TABLE: Table = TableDefinition::new("roots");
 const METADATA_TABLE: Table = TableDefinition::new("facts");
@@ -106,6 +110,7 @@ impl Store {
                 DOWNLOADS_TABLE,
                 DISPLACED_TABLE,
                 LEFTOVERS_TABLE,
+                PARTS_TABLE,
                 ROOT_HASH_CACHE_TABLE,
             ]) {
                 transaction.open_table(table)?;
@@ -194,8 +199,7 @@ impl Store {
     }
 
     pub(crate) fn offer(&self, pool: PoolId, counter: u64) -> Result<Option<OfferRecord>> {
-        let table = self.database.begin_read()?.open_table(OFFERS_TABLE)?;
-        table.get(pool_key(pool, &counter.to_be_bytes()).as_slice())?.map(|it| decode(it.value(), "offer")).transpose()
+        self.read_row(OFFERS_TABLE, &pool_key(pool, &counter.to_be_bytes()))?.map(|it| decode(&it, "offer")).transpose()
     }
 
     /// Stores the record of one of this device's offers; `None` deletes it.
@@ -262,10 +266,7 @@ impl Store {
 
     /// Reads the record of a download, if there is one.
     pub fn download(&self, pool: PoolId, manifest_root: Root) -> Result<Option<DownloadRecord>> {
-        let transaction = self.database.begin_read()?;
-        let table = transaction.open_table(DOWNLOADS_TABLE)?;
-        let found = table.get(pool_key(pool, &manifest_root.0).as_slice())?;
-        found.map(|bytes| decode(bytes.value(), "download")).transpose()
+        self.read_row(DOWNLOADS_TABLE, &pool_key(pool, &manifest_root.0))?.map(|it| decode(&it, "download")).transpose()
     }
 
     /// Stores a download's record; `None` deletes it.
@@ -284,16 +285,24 @@ impl Store {
         self.write_rows(ROOT_HASH_CACHE_TABLE, roots)
     }
 
+    fn read_row(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let transaction = self.database.begin_read()?;
+        transaction
+            .open_table(table)?
+            .get(key)?
+            .map(|row| with_parts(&transaction, table, key, row.value()))
+            .transpose()
+    }
+
     fn scan_prefix(&self, table: Table, prefix: &[u8; 16]) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let transaction = self.database.begin_read()?;
-        let table = transaction.open_table(table)?;
         let mut found = Vec::new();
-        for row in table.range(prefix.as_slice()..)? {
+        for row in transaction.open_table(table)?.range(prefix.as_slice()..)? {
             let (key, value) = row?;
             if !key.value().starts_with(prefix) {
                 break;
             }
-            found.push((key.value().to_vec(), value.value().to_vec()));
+            found.push((key.value().to_vec(), with_parts(&transaction, table, key.value(), value.value())?));
         }
         Ok(found)
     }
@@ -302,11 +311,14 @@ impl Store {
     fn write_rows(&self, table: Table, rows: impl IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>) -> Result<()> {
         let transaction = self.database.begin_write()?;
         {
-            let mut table = transaction.open_table(table)?;
+            let mut opened = transaction.open_table(table)?;
             for (key, value) in rows {
-                match value {
-                    Some(value) => drop(table.insert(key.as_slice(), value.as_slice())?),
-                    None => drop(table.remove(key.as_slice())?),
+                let old = match value {
+                    Some(value) => opened.insert(key.as_slice(), value.as_slice())?,
+                    None => opened.remove(key.as_slice())?,
+                };
+                if old.is_some_and(|old| old.value().starts_with(&PARTS_MARK)) {
+                    remove_parts(&transaction, table, &key, 0)?;
                 }
             }
         }

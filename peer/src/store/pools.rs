@@ -12,7 +12,7 @@ use rockpool_proto::PoolId;
 use super::error::{Result, StoreError};
 use super::scrub::NEEDS_SCRUB_KEY;
 use super::{
-    DISPLACED_TABLE, DOWNLOADS_TABLE, LEFTOVERS_TABLE, MEMBERS_TABLE, METADATA_TABLE, OFFERS_TABLE,
+    DISPLACED_TABLE, DOWNLOADS_TABLE, LEFTOVERS_TABLE, MEMBERS_TABLE, METADATA_TABLE, OFFERS_TABLE, PARTS_TABLE,
     ROOT_HASH_CACHE_TABLE, Store, Table, check, compat, core_table,
 };
 
@@ -35,7 +35,7 @@ impl Store {
 
     /// Opens a file that [`Store::write_snapshot`] has filled.
     pub(crate) fn open_snapshot(file: File) -> Result<Store> {
-        Store::initialize(check::open_file_unchanged(file)?, Path::new(""))
+        Store::initialize(check::open_file_unchanged(file, true)?, Path::new(""))
     }
 
     /// Copies the rows of one pool or of all, as of one moment, into an empty file.
@@ -126,6 +126,7 @@ fn pool_tables() -> impl Iterator<Item = Table> {
         DOWNLOADS_TABLE,
         DISPLACED_TABLE,
         LEFTOVERS_TABLE,
+        PARTS_TABLE,
     ])
 }
 
