@@ -1,5 +1,7 @@
 // A tab whose old history has left IndexedDB and memory.
 
+import type { Event } from "../../peer/page/api";
+import { summarizeBacklog } from "../../peer/page/shell/backlog";
 import { visitAsGuest } from "./steps";
 import { exportStorage } from "./storage";
 import { guestLink, serve } from "./tabs";
@@ -31,4 +33,16 @@ test("a tab reads and deletes packed messages across restarts, with nobody else 
   await page.getByRole("searchbox").fill("note");
   await page.keyboard.press("Enter");
   await expect(page.getByText("39 results")).toBeVisible();
+});
+
+test("a backlog's events become one summary, but own messages and retractions pass", async () => {
+  const heard: string[] = [];
+  const hear = summarizeBacklog(
+    ({ event }) => heard.push(event),
+    () => true,
+  );
+  for (let number = 0; number < 5_000; number++) hear({ event: "offer" } as Event);
+  hear({ event: "message", this_device: true } as Event);
+  hear({ event: "retracted", message: "" });
+  await expect.poll(() => heard.slice(1_000)).toEqual(["message", "retracted", "skipped"]);
 });

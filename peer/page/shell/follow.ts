@@ -4,6 +4,7 @@ import { batch, createSignal, onCleanup } from "solid-js";
 import type { Event, Events, MemberView, StatusView } from "../api";
 import type { Pool } from "../context";
 import type { Device } from "../device";
+import { summarizeBacklog } from "./backlog";
 import { MEMBERS_PAUSE_MS, MEMBERS_POLL_MS, STATUS_PAUSE_MS, STATUS_POLL_MS } from "./limits";
 
 type Names = (keyof Events)[];
@@ -74,7 +75,7 @@ export function follow(device: Device, opened: StatusView, signal: AbortSignal) 
     }
   }
 
-  return { pool, hear };
+  return { pool, hear: summarizeBacklog(hear, () => status().gaps) };
 }
 
 /** The member whose device that is. */
