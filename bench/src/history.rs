@@ -7,14 +7,16 @@ use anyhow::{Context, Result, ensure};
 use clap::value_parser;
 use rockpool_device::api::Thumbnail;
 use rockpool_e2e::process::within;
-use rockpool_e2e::{Cluster, Device, OpenPool, files};
+use rockpool_e2e::{Cluster, Device, OpenPool, Process, files};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 const POOL: &str = "bench";
+const TAB_SCRIPT: &str = "bench/tab-history.mjs";
 const COLUMNS: &[&str] = &["first screen ms", "idle CPU %", "memory MiB", "new device s"];
 const MESSAGES_PER_ATTACHMENT: u64 = 20;
 const ATTACHMENT_BYTES: u64 = 2_000;
@@ -31,14 +33,18 @@ pub(crate) struct Settings {
     /// How long the device rests, and then how long its idle CPU time is measured
     #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..=3_600))]
     idle_seconds: u64,
+    /// Also measure a tab of Chromium. Run it in the source folder
+    #[arg(long)]
+    tab: bool,
 }
 
 pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Result<()> {
+    let browser = settings.tab.then(crate::links::check_tab_prerequisites).transpose()?;
     let cluster = Cluster::start(root, 1)?;
     let (ann, bob) = create_device_pair(root, &cluster)?;
-    let (mut table, mut rows, mut written) =
-        (Table::new("A native device with a long history", COLUMNS), Vec::new(), 0);
-    for messages in [settings.messages / 10, settings.messages] {
+    let (sizes, mut rows, mut tab_rows, mut written) =
+        ([settings.messages / 10, settings.messages], Vec::new(), Vec::new(), 0);
+    for messages in sizes {
         let (mut at_ann, at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
         at_ann.wait_linked("bob")?;
         let mut sockets = [Socket::connect(&ann)?, Socket::connect(&bob)?];
@@ -71,15 +77,28 @@ pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Resu
         new.link(&ann)?;
         let (began, at_new) = (Instant::now(), new.open(POOL)?);
         Socket::connect(&new)?.wait_for_screen(&last)?;
-        let row = vec![min_median_max(&openings).1, idle, memory, began.elapsed().as_secs_f64()];
-        [(&new, at_new), (&ann, at_ann), (&bob, at_bob)]
-            .into_iter()
-            .try_for_each(|(device, open)| close(device, open))?;
-        table.add_row(format!("{messages} messages"), row.clone());
-        rows.push(row);
+        rows.push(vec![min_median_max(&openings).1, idle, memory, began.elapsed().as_secs_f64()]);
+        close(&new, at_new)?;
+        if let Some([node, chromium]) = &browser {
+            let mut script = Command::new(node);
+            script.arg(TAB_SCRIPT).arg(chromium).arg(root.join(format!("tab{messages}")));
+            script.arg(format!("http://{}", cluster.nodes[0].web)).arg(settings.idle_seconds.to_string()).args(&last);
+            script.env("TMPDIR", root).env("HOME", root);
+            let mut tab = Process::start("the tab", script, &root.join("tab.log"), true)?;
+            let mut lines = tab.take_lines(SYNC_DEADLINE)?;
+            let mut next_line = || lines.next().ok_or_else(|| tab.error_with_log("has ended"))?;
+            ann.must(&["device", "confirm", "--yes", &next_line()?])?;
+            tab_rows.push(serde_json::from_str(&next_line()?)?);
+        }
+        [(&ann, at_ann), (&bob, at_bob)].into_iter().try_for_each(|(device, open)| close(device, open))?;
     }
-    table.add_row("ratio", rows[1].iter().zip(&rows[0]).map(|(large, small)| large / small).collect());
-    report.add_table(table);
+    for (title, rows) in [("A native device with a long history", rows), ("A tab with a long history", tab_rows)] {
+        let [small, large] = &rows[..] else { continue };
+        let mut table = Table::new(title, COLUMNS);
+        sizes.iter().zip(&rows).for_each(|(messages, row)| table.add_row(format!("{messages} messages"), row.clone()));
+        table.add_row("ratio", large.iter().zip(small).map(|(large, small)| large / small).collect());
+        report.add_table(table);
+    }
     Ok(())
 }
 

@@ -23,6 +23,8 @@ mod settings;
 mod tools;
 mod trial;
 
+pub(crate) use tools::check_tab_prerequisites;
+
 pub(crate) use settings::{HELP_EXAMPLES, Settings};
 
 use crate::report::{Report, format_number};

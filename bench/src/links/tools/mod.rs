@@ -19,7 +19,7 @@ use rockpool_e2e::namespace::Namespace;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-pub(super) use tab::check_prerequisites as check_tab_prerequisites;
+pub(crate) use tab::check_prerequisites as check_tab_prerequisites;
 
 /// The surroundings of one transfer. The senders run on the network's remote machines, the receiver on its hub.
 pub(super) struct Setup<'a> {
