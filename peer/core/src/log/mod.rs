@@ -245,9 +245,7 @@ impl MessageLog {
 
     /// Takes all changes since the last batch, with the batch's sequence number.
     pub(crate) fn take_batch(&mut self) -> Option<(u64, Vec<Record>)> {
-        if self.disk.has_changes() {
-            self.write_missing_pages();
-        }
+        self.write_missing_pages();
         self.disk.take_batch()
     }
 

@@ -205,6 +205,12 @@ impl MessageLog {
 
     /// Adds missing pages to the current batch, as far as all their entries are here.
     pub(super) fn write_missing_pages(&mut self) {
+        // After an upgrade or a handover thousands are missing, which is worth batches of their own.
+        let is_behind =
+            self.disk.missing_pages.len() > PAGES_PER_BATCH && self.disk.is_written(self.disk.newest_batch());
+        if !self.disk.has_changes() && !is_behind {
+            return;
+        }
         for _ in 0..PAGES_PER_BATCH {
             let Some(first) = self.disk.missing_pages.pop_last() else { return };
             if let Some(page) = self.build_page(first).map(|page| page.encode_to_vec()) {

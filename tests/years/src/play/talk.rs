@@ -16,6 +16,10 @@ impl Play<'_> {
         let needs_own = matches!(act, Talk::Edit | Talk::Retract);
         let target =
             pick(shown.filter(|(_, it)| !needs_own || self.model.author(&self.model.posts[*it]) == me), choice % 4);
+        // Strokes fill a page of the stored index, which few chains would otherwise be long enough for.
+        if act == Talk::Say && choice % 12 == 11 {
+            (0..32).try_for_each(|_| self.world.request(device, &trifle(String::new(), 9)).map(drop))?;
+        }
         let request = match (act, target) {
             (Talk::Say, _) => json!({ "kind": "say", "text": self.add_post(device, None)?.to_string() }),
             (Talk::Whisper, _) => {

@@ -51,6 +51,26 @@ fn a_late_device_gets_a_long_history_although_one_source_leaves() {
     });
     assert!(told.eq(1..=count), "each message must be reported once");
     assert_eq!((world.peer(2).missing_entries(), world.warnings(2)), (0, Vec::new()));
+
+    // A store without an index gets one although nobody writes.
+    let pages = |world: &World| {
+        let mut pages = Vec::new();
+        world.nodes[2].disk.view().scan(Table::Kept, &[], &mut |key, _| {
+            pages.extend(key.starts_with(b"index/").then(|| Record {
+                table: Table::Kept,
+                key: key.into(),
+                value: None,
+            }));
+            true
+        });
+        pages
+    };
+    [1, 2].into_iter().for_each(|node| world.kill(node));
+    let all = pages(&world);
+    world.nodes[2].disk.write(all.clone());
+    world.start(2);
+    world.run_for(10_000_000);
+    assert!(all.len() as u64 > count / 40 && pages(&world).len() + 32 >= all.len());
 }
 
 #[test]
