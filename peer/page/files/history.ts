@@ -7,6 +7,10 @@ import { ownerOf, unlessSame } from "../shell/follow";
 
 /** No event reports an absent tab's offer that arrives through another device. */
 const REREAD_MS = 15_000;
+const OFFERS_PER_REREAD = 100;
+
+/** Returns how many times less often a list of offers is polled, so that old ones cost little. */
+export const slowdown = (offers: number): number => 1 + Math.floor(offers / OFFERS_PER_REREAD);
 
 /** A reply with fewer offers was not cut short. */
 const FULL_REPLY_MIN = 20;
@@ -42,7 +46,7 @@ export function createOfferHistory(): OfferHistory {
     "left",
   ] as const)
     pool.on(name, () => (readAt = -Infinity));
-  const isStale = () => performance.now() - readAt > REREAD_MS;
+  const isStale = () => performance.now() - readAt > REREAD_MS * slowdown(past.length);
   const isTab = (id: string) =>
     // A revoked device is not listed, and may have been one.
     (ownerOf(pool, id)?.devices.find((it) => it.device_id === id)?.kind ?? "browser") === "browser";

@@ -6,11 +6,10 @@ import { tellingWarnings } from "../account/warnings";
 import type { Allowed, ListedDownload, OfferView, UploadView } from "../api";
 import { useApp, usePool } from "../context";
 import { t } from "../i18n";
-import { createOfferHistory } from "./history";
+import { createOfferHistory, slowdown } from "./history";
 
 /** No event says that a download has ended which a command or another page began. */
 const LOOK_EVERY_MS = 2000;
-const UPLOADS_PER_LOOK = 100;
 /** No event says that another device's offer has expired. */
 const EXPIRY_CHECK_MS = 15_000;
 
@@ -67,7 +66,7 @@ export function createTransfers() {
   let polls = 0;
   /** The longer the list, the less often it is read, unless somebody is fetching. */
   async function pollUploads(): Promise<void> {
-    const isDue = ++polls % (1 + Math.floor(uploads().length / UPLOADS_PER_LOOK)) === 0;
+    const isDue = ++polls % slowdown(uploads().length) === 0;
     const wasActive = uploads().some((it) => it.receivers.some(({ state }) => state === "fetching"));
     if (isDue || wasActive || (await device.ask("active_uploads", {}).catch(() => [])).length) await refreshUploads();
   }
@@ -86,7 +85,11 @@ export function createTransfers() {
     if (newestFirst().some(isUnderWay) || (history.isStale() && !document.hidden)) refresh();
     if (Object.values(offers).some((offer) => offer.this_device)) void pollUploads();
   }, LOOK_EVERY_MS);
-  const expiry = setInterval(() => !document.hidden && Object.keys(offers).length > 0 && refresh(), EXPIRY_CHECK_MS);
+  let checks = 0;
+  const expiry = setInterval(() => {
+    const count = Object.keys(offers).length;
+    if (!document.hidden && count > 0 && ++checks % slowdown(count) === 0) void refresh();
+  }, EXPIRY_CHECK_MS);
   onCleanup(() => ((open = false), clearInterval(timer), clearInterval(expiry)));
   refresh();
   const paused = createMemo(() => new Set(uploads().flatMap((it) => (it.paused ? [it.offer] : []))));
