@@ -63,7 +63,13 @@ pub(super) async fn find_or_link(main: &HomeFolder, args: &MirrorArgs) -> Result
     let (home, invalid) = (HomeFolder::open(Some(&path))?, |text| Err(ApiError::new(ErrorCode::Invalid, text)));
     match (home.revoked_device()?, home.session()?) {
         (None, Some(_)) => Ok(Some(home)),
-        _ if !args.own_device => Ok(None),
+        _ if !args.own_device => {
+            note!(
+                "Warning: an earlier device for this pool has left its history and files in {}",
+                print::format_path(&path)
+            );
+            Ok(None)
+        }
         (Some(_), _) => invalid(format!(
             "this pool's earlier device is revoked. Delete its home first: {}",
             print::format_path(&path)
