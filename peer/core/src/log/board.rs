@@ -224,8 +224,7 @@ impl MessageLog {
         self.drop_obsolete_bodies();
         self.strokes.remove_entry_range(EntryRange::whole(device));
         let Some(chain) = self.chains.get(&device) else { return };
-        let counters = chain.deleted_up_to() + 1..=chain.last_counter();
-        let entries = counters.filter_map(|counter| Some((EntryId { device, counter }, chain.summary_at(counter)?)));
+        let entries = chain.summaries().map(|(counter, known)| (EntryId { device, counter }, known));
         let entries = entries.filter(|(id, known)| known.kind.is_board() && !self.late.includes(*id, known.time.ms));
         for (id, known) in entries.clone() {
             let entry = (known.kind != Kind::Stroke).then(|| self.disk.read_entry(id)).flatten();

@@ -32,12 +32,15 @@ pub(super) fn quota_cost(wire_bytes: usize) -> u32 {
     u32::try_from(wire_bytes as u64 + LOG_ENTRY_EXTRA_BYTES).unwrap_or(u32::MAX)
 }
 
-/// One device's entries in the log, without gaps.
+/// One device's entries in the log.
 #[derive(Debug, Default)]
 pub(super) struct Chain {
     pub(super) leaps: crate::entry::clock::LeapWatch,
-    /// Entries up to this counter were deleted by their author's checkpoint.
+    /// Entries up to this counter were deleted or skipped, as their author's checkpoint allows.
     gone: u64,
+    /// The entries that were here when later ones were skipped, and their charge. They are shown, but not passed on.
+    before_gap: BTreeMap<u64, EntrySummary>,
+    bytes_before_gap: u64,
     /// The counter and `first_kept` of the checkpoint at which the chain starts, if any, and of each later one.
     checkpoints: VecDeque<(u64, u64)>,
     /// The entry at index `n` has counter `gone + n + 1`.
@@ -100,11 +103,25 @@ impl Chain {
     }
 
     pub(super) fn summary_at(&self, counter: u64) -> Option<&EntrySummary> {
-        self.known.get(self.index_of_counter(counter)?)
+        match self.index_of_counter(counter) {
+            Some(position) => self.known.get(position),
+            None => self.before_gap.get(&counter),
+        }
     }
 
-    pub(super) fn summaries(&self) -> impl Iterator<Item = (u64, &EntrySummary)> {
-        (self.gone + 1..).zip(&self.known)
+    fn summary_mut(&mut self, counter: u64) -> Option<&mut EntrySummary> {
+        match self.index_of_counter(counter) {
+            Some(position) => self.known.get_mut(position),
+            None => self.before_gap.get_mut(&counter),
+        }
+    }
+
+    pub(super) fn has_gap(&self) -> bool {
+        !self.before_gap.is_empty()
+    }
+
+    pub(super) fn summaries(&self) -> impl Iterator<Item = (u64, &EntrySummary)> + Clone {
+        self.before_gap.iter().map(|(counter, known)| (*counter, known)).chain((self.gone + 1..).zip(&self.known))
     }
 
     pub(super) fn contains(&self, counter: u64, hash: EntryHash) -> bool {
@@ -135,21 +152,22 @@ impl Chain {
 
     /// Records that an entry's body was added or deleted, and updates its quota charge.
     pub(super) fn set_body_presence(&mut self, counter: u64, has_body: bool, bytes: u32) {
-        let is_archived = counter < self.first_retained_counter();
-        let known = self.index_of_counter(counter).and_then(|position| self.known.get_mut(position));
-        let Some(known) = known else { return };
-        if is_archived {
-            self.archived_bytes = self.archived_bytes - u64::from(known.bytes) + u64::from(bytes);
-        }
+        let Some(known) = self.summary_mut(counter) else { return };
         known.has_body = has_body;
-        self.bytes = self.bytes - u64::from(known.bytes) + u64::from(bytes);
-        known.bytes = bytes;
+        let before = std::mem::replace(&mut known.bytes, bytes);
+        let recharge = |total: &mut u64| *total = *total - u64::from(before) + u64::from(bytes);
+        if counter <= self.gone {
+            return recharge(&mut self.bytes_before_gap);
+        }
+        if counter < self.first_retained_counter() {
+            recharge(&mut self.archived_bytes);
+        }
+        recharge(&mut self.bytes);
     }
 
     /// Changes an entry's sort time, and returns the previous one.
     pub(super) fn set_sort_time(&mut self, counter: u64, place: HybridTime) -> Option<HybridTime> {
-        let known = self.index_of_counter(counter).and_then(|position| self.known.get_mut(position))?;
-        Some(std::mem::replace(&mut known.place, place))
+        Some(std::mem::replace(&mut self.summary_mut(counter)?.place, place))
     }
 
     /// Returns the bytes charged to the device's storage quota.
@@ -159,7 +177,7 @@ impl Chain {
 
     /// Like [`Chain::quota_bytes`], with the archive.
     pub(super) fn stored_bytes(&self) -> u64 {
-        self.bytes
+        self.bytes + self.bytes_before_gap
     }
 
     fn bytes_in(&self, Range { start, end }: Range<u64>) -> u64 {
@@ -171,6 +189,9 @@ impl Chain {
 
     /// Returns the first counter at which the chain could start instead.
     pub(super) fn next_start(&self) -> Option<u64> {
+        if self.has_gap() {
+            return Some(self.gone + 1);
+        }
         self.checkpoints.iter().map(|(_, first_kept)| *first_kept).find(|first_kept| *first_kept > self.gone + 1)
     }
 
@@ -236,6 +257,19 @@ impl Chain {
 
     /// Removes the entries before `counter`, and returns them with their counters.
     pub(super) fn truncate_before(&mut self, counter: u64) -> Vec<(u64, EntrySummary)> {
+        self.bytes_before_gap = 0;
+        self.replaced.retain(|_, by| *by >= counter);
+        std::mem::take(&mut self.before_gap).into_iter().chain(self.start_at(counter)).collect()
+    }
+
+    /// Continues the chain at a counter beyond its end.
+    pub(super) fn skip_to(&mut self, counter: u64) {
+        self.bytes_before_gap += self.bytes;
+        let earlier = self.start_at(counter);
+        self.before_gap.extend(earlier);
+    }
+
+    fn start_at(&mut self, counter: u64) -> Vec<(u64, EntrySummary)> {
         let first = self.gone + 1;
         let Some(going) = counter.checked_sub(first) else { return Vec::new() };
         self.archived_bytes -= self.bytes_in(first..counter.min(self.first_retained_counter()));
@@ -246,7 +280,6 @@ impl Chain {
         self.bytes -= going.iter().map(|(_, known)| u64::from(known.bytes)).sum::<u64>();
         self.gone = counter - 1;
         self.early.retain(|early, _| *early >= counter);
-        self.replaced.retain(|_, by| *by >= counter);
         going
     }
 
@@ -288,6 +321,6 @@ impl Chain {
 
     /// Counts the entries of this kind, including retracted ones.
     pub(super) fn count_of_kind(&self, kind: Kind) -> usize {
-        self.known.iter().filter(|known| known.kind == kind).count()
+        self.summaries().filter(|(_, known)| known.kind == kind).count()
     }
 }

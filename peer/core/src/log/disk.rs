@@ -6,6 +6,7 @@
 //! | `Bodies` | device, counter | a separately stored body: user content, and kinds from later versions |
 //! | `Bodies` | after all devices | one of our entries that waits to be written again: see `displaced` |
 //! | `Forks` | device | [`Fork`] |
+//! | `Kept` | `gap/`, device, counter | nothing: the entries just before this one were skipped, not lost |
 //!
 //! So opening a pool reads little data, however long the messages are. A new or changed entry stays in memory until it
 //! is durable, so a read always sees the latest write.
@@ -31,6 +32,7 @@ const READ_ENTRIES_MAX: usize = 512;
 /// The entries in one page of `stored_index`, and the prefix of the pages' keys.
 pub(super) const PAGE_ENTRIES: u64 = 32;
 const PAGE_KEY_PREFIX: &[u8] = b"index/";
+const GAP_KEY_PREFIX: &[u8] = b"gap/";
 
 /// The number of pending write batches at which the disk counts as lagging. A batch of received entries holds the
 /// entries of one frame.
@@ -71,6 +73,15 @@ impl BodyLocation {
             &format_1::STORED_ENTRY_FIRST_BYTE => Some((BodyLocation::Inline, value)),
             _ => None,
         }
+    }
+}
+
+impl Record {
+    /// Returns what a value of `Table::Entries` must become when its separate body is lost, so that this is requested again.
+    #[doc(hidden)]
+    pub fn entry_without_body(value: &[u8]) -> Option<Bytes> {
+        let (BodyLocation::Separate(_), entry) = BodyLocation::decode(value)? else { return None };
+        Some([&BodyLocation::Dropped.encode(), entry].concat().into())
     }
 }
 
@@ -153,6 +164,10 @@ impl LogStorage {
         self.batch.push(record);
     }
 
+    pub(super) fn put_gap_before(&mut self, id: EntryId) {
+        self.batch.push(Record { table: Table::Kept, key: gap_key(id), value: Some(Bytes::new()) });
+    }
+
     /// Stores the proof of a fork.
     pub(super) fn put_fork(&mut self, fork: &Fork) {
         let key = fork.at().device.as_bytes().to_vec();
@@ -165,6 +180,7 @@ impl LogStorage {
 
     /// Deletes a range of a chain's entries, all in the next batch.
     pub(super) fn remove_entries(&mut self, device: DeviceId, first: u64, last: u64) {
+        self.batch.push(Record { table: Table::Kept, key: gap_key(EntryId { device, counter: first }), value: None });
         for counter in first..=last {
             let id = EntryId { device, counter };
             self.unwritten.remove(&id);
@@ -246,6 +262,18 @@ impl LogStorage {
     fn decode_header(&self, value: &[u8]) -> Option<(StoredEntry, BodyLocation)> {
         let (wire, place) = decode_entry_record(value)?;
         Some((self.assemble_entry(wire, place)?, place))
+    }
+
+    /// Returns the entries that follow skipped ones.
+    pub(super) fn load_gaps(&self) -> BTreeSet<EntryId> {
+        let mut ids = BTreeSet::new();
+        self.view.scan(Table::Kept, GAP_KEY_PREFIX, &mut |key, _| {
+            let Some(key) = key.strip_prefix(GAP_KEY_PREFIX) else { return false };
+            let device = key.first_chunk().copied().map(DeviceId);
+            ids.extend(device.and_then(|device| Some(EntryId { device, counter: counter_from_key(key, device)? })));
+            true
+        });
+        ids
     }
 
     pub(super) fn load_forks(&self) -> Vec<Fork> {
@@ -330,6 +358,10 @@ impl LogStorage {
 
 fn entry_key(id: EntryId) -> Vec<u8> {
     [&id.device.as_bytes()[..], &id.counter.to_be_bytes()].concat()
+}
+
+fn gap_key(id: EntryId) -> Vec<u8> {
+    [GAP_KEY_PREFIX, &entry_key(id)].concat()
 }
 
 fn page_start(id: EntryId) -> EntryId {

@@ -16,9 +16,9 @@
 //!   arrives before or after them. A retracted body is deleted here, and is not sent to devices that request the entry.
 //! * An entry may arrive without its body. It is accepted, since only its author can have signed it. Unless it was
 //!   validly retracted, the body is requested from other devices, so a relay cannot censor an author.
-//! * A checkpoint deletes the start of its author's chain on every device.
+//! * A checkpoint lets devices delete the start of its author's chain, and skip what nobody has any more.
 //! * Each device has a storage quota on the others (`quota`). Entries beyond it are refused, whoever relays them. An
-//!   honest device first deletes its oldest entries with a checkpoint.
+//!   honest device first archives its oldest entries with a checkpoint.
 //! * A pool and a device can each set an age at which message bodies are deleted (`retention`).
 //! * Our own entries count in [`MessageLog::have`] only once durable. So a crash cannot lose an entry that others have
 //!   seen, and no counter is ever reused.
@@ -77,7 +77,7 @@ pub use self::moderation::Ignore;
 use self::moderation::Moderation;
 pub(crate) use self::reused_ids::IdUse;
 use self::rules::RetentionSweep;
-pub(crate) use self::rules::{ClockDoubt, LogQuota, RetentionScope};
+pub(crate) use self::rules::{ClockDoubt, LogQuota, RetentionScope, Thresholds};
 use self::stroke_index::StrokeIndex;
 use crate::common::record::Record;
 use crate::entry::clock::{AHEAD_MS_MAX, HybridClock, HybridTime};
@@ -144,6 +144,8 @@ pub struct MessageLog {
     conversation: ConversationIndex,
     /// While the log opens: the epochs and gists from which `conversation` is restored.
     gists: BTreeMap<EntryId, (u64, stored_index::Gist)>,
+    /// While the log opens: the entries that follow skipped ones.
+    after_gaps: BTreeSet<EntryId>,
     moderation: Moderation,
     strokes: StrokeIndex,
     /// Member removals stated in entries. Whether one is valid depends on its author.
@@ -168,10 +170,13 @@ pub struct MessageLog {
     /// Our own entries up to this counter are durable.
     own_durable: u64,
     pub(crate) quota: LogQuota,
+    pub(crate) thresholds: Thresholds,
     /// The checkpoint to put in our next entry, which archives entries before this counter; 0 if there is no new one.
     keep_from: u64,
     /// The chains whose oldest entries were deleted, until the user has been told.
     pub(crate) shortened_chains: BTreeSet<DeviceId>,
+    /// Likewise, those in which entries were skipped.
+    pub(crate) gapped_chains: BTreeSet<DeviceId>,
     displaced: DisplacedQueue,
     reused_ids: BTreeMap<EntryId, reused_ids::ReusedId>,
     /// The counter from which our own entries were displaced, until the peer has taken note.
@@ -289,7 +294,7 @@ impl MessageLog {
         let is_wanted = self.missing_bodies.contains(&id) || self.old_offers.ids.contains(&id);
         let brings_body = !entry.is_dropped() && is_wanted && !self.is_expired(&self.unseal(entry.clone()), wall_ms);
         let chain = self.chains.entry(id.device).or_default();
-        if id.counter <= chain.deleted_up_to() {
+        if id.counter <= chain.deleted_up_to() && !chain.contains(id.counter, entry.hash()) {
             return InsertOutcome::Known;
         }
         let known = chain.summary_at(id.counter).map(|known| known.hash);
@@ -320,12 +325,11 @@ impl MessageLog {
                 let first = chain.first_counter_since(entry.header.time);
                 self.displace_own_entries(directory, first);
             }
-            self.remove_before(id.device, first_kept);
-            self.drop_obsolete_bodies();
+            self.skip_to(EntryId { counter: first_kept, ..id });
         }
         let chain = self.chains.entry(id.device).or_default();
         if id.counter > chain.last_counter() + 1 {
-            self.recent.add(&entry, chain.last_counter());
+            self.recent.add(&entry, chain.last_counter(), self.thresholds);
             if !entry.is_dropped() {
                 chain.buffer_out_of_order(entry);
             }
@@ -347,13 +351,23 @@ impl MessageLog {
         }
         self.record_arrival(id, wall_ms);
         let mut entered = vec![self.push(directory, self.unseal(entry), wall_ms)];
-        while let Some(next) = self.chains.get_mut(&id.device).and_then(Chain::take_next_buffered) {
+        while let Some(next) = self.take_successor(id.device) {
             if !self.fits_quota(directory, &next) {
                 break;
             }
             entered.push(self.push(directory, self.unseal(next), wall_ms));
         }
         InsertOutcome::Entries(entered)
+    }
+
+    /// Returns a chain's next entry if it has come early, or is one of ours that a lost one had cut off on the disk.
+    fn take_successor(&mut self, device: DeviceId) -> Option<StoredEntry> {
+        let chain = self.chains.get_mut(&device)?;
+        chain.take_next_buffered().or_else(|| {
+            let id = EntryId { device, counter: chain.last_counter() + 1 };
+            let stored = (device == self.me && self.rewind_count == 0).then(|| self.disk.read_entry(id))??;
+            chain.check_next(&stored).is_ok().then(|| Arc::unwrap_or_clone(stored))
+        })
     }
 
     /// Adds the body of an entry that first arrived without one.
@@ -389,6 +403,9 @@ impl MessageLog {
     }
 
     fn push(&mut self, directory: &Directory, mut entry: StoredEntry, wall_ms: u64) -> Arc<StoredEntry> {
+        if self.chains.get(&entry.id.device).is_some_and(|chain| chain.has_gap() && chain.is_empty()) {
+            self.disk.put_gap_before(entry.id);
+        }
         self.claim_references(&entry);
         let replaced = entry.replaces.iter().map(|it| EntryPin { counter: it.counter, hash: it.hash.0, ..entry.pin() });
         match replaced.chain([entry.pin()]).any(|pin| self.voted_pins.contains(&pin)) {
@@ -405,6 +422,7 @@ impl MessageLog {
             entry = entry.without_body();
         }
         self.index(&entry, !entry.is_dropped(), quota_cost(entry.wire_bytes()), wall_ms);
+        self.order.extend(self.place(entry.id));
         if is_unwanted {
             self.missing_bodies.remove(&entry.id);
         }
@@ -422,7 +440,7 @@ impl MessageLog {
         entry
     }
 
-    /// Adds the next entry of a chain to the in-memory indexes.
+    /// Adds the next entry of a chain to the in-memory indexes, except `order`.
     fn index(&mut self, entry: &StoredEntry, has_body: bool, bytes: u32, wall_ms: u64) {
         let wall_ms = wall_ms.max(self.clock_doubt.earliest_ms);
         self.latest_date_ms = self.latest_date_ms.max(entry.header.wall_ms);
@@ -473,7 +491,6 @@ impl MessageLog {
         {
             self.missing_bodies.insert(id);
         }
-        self.order.insert(OrderKey { time: place, id });
         let chain = self.chains.entry(id.device).or_default();
         chain.push(entry, place, has_body, bytes);
     }
@@ -508,17 +525,23 @@ impl MessageLog {
         }
     }
 
+    fn skip_to(&mut self, next: EntryId) {
+        let chain = self.chains.entry(next.device).or_default();
+        self.gapped_chains.extend((!chain.is_empty()).then_some(next.device));
+        chain.skip_to(next.counter);
+    }
+
     /// Applies a checkpoint: deletes a chain's entries before `counter` from memory and disk.
     fn remove_before(&mut self, device: DeviceId, counter: u64) {
-        if let Some((first, last)) = self.forget_before(device, counter) {
-            self.disk.remove_entries(device, first, last);
+        for run in self.forget_before(device, counter).chunk_by(|earlier, later| earlier + 1 == *later) {
+            self.disk.remove_entries(device, run[0], run[run.len() - 1]);
             self.shortened_chains.insert(device);
         }
     }
 
-    /// Removes a chain's entries before `counter` from memory. Returns the first and last counter removed.
-    fn forget_before(&mut self, device: DeviceId, counter: u64) -> Option<(u64, u64)> {
-        let going = self.chains.get_mut(&device)?.truncate_before(counter);
+    /// Removes a chain's entries before `counter` from memory, and returns their counters.
+    fn forget_before(&mut self, device: DeviceId, counter: u64) -> Vec<u64> {
+        let going = self.chains.get_mut(&device).map(|chain| chain.truncate_before(counter)).unwrap_or_default();
         for (counter, known) in &going {
             self.undated.remove(&EntryId { device, counter: *counter });
             let id = EntryId { device, counter: *counter };
@@ -533,7 +556,7 @@ impl MessageLog {
         }
         self.strokes.remove_entry_range(EntryRange { device, first: 0, last: counter.saturating_sub(1) });
         self.prune_dangling_references(device, going.len());
-        Some((going.first()?.0, going.last()?.0))
+        going.into_iter().map(|(counter, _)| counter).collect()
     }
 
     /// Sets the time from which this device may read bodies. Newly readable bodies are requested; call
@@ -547,9 +570,9 @@ impl MessageLog {
         }
         if ms < before {
             let bodiless = self.chains.iter().flat_map(|(device, chain)| {
-                let counters = chain.deleted_up_to() + 1..=chain.last_counter();
-                let known = counters.filter_map(move |counter| Some((counter, chain.summary_at(counter)?)));
-                let bodiless = known.filter(move |(_, known)| !known.has_body && (ms..before).contains(&known.time.ms));
+                let bodiless = chain
+                    .summaries()
+                    .filter(move |(_, known)| !known.has_body && (ms..before).contains(&known.time.ms));
                 bodiless.map(move |(counter, _)| EntryId { device: *device, counter })
             });
             self.missing_bodies.extend(bodiless);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rockpool_proto::{DeviceId, PoolId};
 
+use super::chain::EntrySummary;
 use super::{
     ClockDoubt, ConversationIndex, DisplacedQueue, LogQuota, LogStorage, MessageLog, Moderation, RetentionScope,
     StrokeIndex, disk, late_entries, offer_index, old_offers, recent, references, reused_ids, undo,
@@ -15,8 +16,8 @@ use crate::entry::{Body, EntryId, Kind, OrderKey, StoredEntry};
 use crate::roster::Directory;
 
 impl MessageLog {
-    /// Loads the log from disk. Entries were verified before they were stored. Only the gapless prefix of each chain is
-    /// used; the rest is requested again.
+    /// Loads the log from disk. Entries were verified before they were stored. A chain ends at a lost entry, and the
+    /// rest is requested again.
     pub(crate) fn open(
         pool: PoolId,
         me: DeviceId,
@@ -77,8 +78,11 @@ impl MessageLog {
             latest_date_ms: 0,
             own_durable: 0,
             quota: LogQuota::default(),
+            thresholds: super::Thresholds::USUAL,
             keep_from: 0,
             shortened_chains: BTreeSet::new(),
+            gapped_chains: BTreeSet::new(),
+            after_gaps: BTreeSet::new(),
             rewound_to: None,
             rewind_count: 0,
         };
@@ -91,13 +95,19 @@ impl MessageLog {
     fn restore(&mut self, directory: &Directory, wall_ms: u64, trusts_pages: bool) {
         // A second handle, so that the disk can be read while `self` indexes entries.
         let disk = LogStorage::new(self.pool, self.disk.view());
+        self.after_gaps = disk.load_gaps();
         self.restore_entries(&disk, wall_ms, trusts_pages);
-        let cut_off = self.chains.iter().filter(|(_, chain)| chain.deleted_up_to() >= chain.first_retained_counter());
+        let cut_off = self
+            .chains
+            .iter()
+            .filter(|(_, chain)| !chain.has_gap() && chain.deleted_up_to() >= chain.first_retained_counter());
         for device in cut_off.map(|(device, _)| *device).collect::<Vec<_>>() {
             // The start of the chain is missing, so all of it is fetched again.
             self.forget_before(device, u64::MAX);
             self.chains.remove(&device);
         }
+        // Built at once, the tree has full nodes and takes half the memory.
+        self.order = self.places_where(|_| true).collect();
         self.restore_offers();
         for fork in disk.load_forks() {
             let device = fork.at().device;
@@ -116,6 +126,11 @@ impl MessageLog {
             // If the stored chain starts after counter 1, assume that a checkpoint deleted the earlier entries.
             // `restore` checks that.
             chain.truncate_before(entry.id.counter);
+        } else if entry.id.counter > chain.last_counter() + 1
+            && self.after_gaps.range(entry.id..).next().is_some_and(|it| it.device == entry.id.device)
+        {
+            // What is lost before a gap is not requested again either.
+            chain.skip_to(entry.id.counter);
         }
         if chain.check_next(entry).is_ok() {
             self.claim_references(entry);
@@ -123,12 +138,16 @@ impl MessageLog {
         }
     }
 
+    fn places_where(&self, is_wanted: impl Fn(&EntrySummary) -> bool + Copy) -> impl Iterator<Item = OrderKey> {
+        self.chains.iter().flat_map(move |(&device, chain)| {
+            let wanted = chain.summaries().filter(move |(_, known)| is_wanted(known));
+            wanted.map(move |(counter, known)| OrderKey { time: known.place, id: EntryId { device, counter } })
+        })
+    }
+
     /// Returns the entries of some kinds that have their bodies, in display order.
     pub(super) fn entries_with_bodies(&self, kinds: &[Kind]) -> Vec<EntryId> {
-        let mut places = Vec::from_iter(self.chains.iter().flat_map(|(&device, chain)| {
-            let wanted = chain.summaries().filter(|(_, known)| known.has_body && kinds.contains(&known.kind));
-            wanted.map(move |(counter, known)| OrderKey { time: known.place, id: EntryId { device, counter } })
-        }));
+        let mut places = Vec::from_iter(self.places_where(|known| known.has_body && kinds.contains(&known.kind)));
         places.sort();
         places.into_iter().map(|place| place.id).collect()
     }

@@ -97,6 +97,7 @@ impl MessageLog {
         let beside = siblings(directory, self.me).map(|device| self.quota_bytes_used(device)).sum();
         let quota =
             self.quota.account_bytes.saturating_sub(beside).clamp(self.quota.device_bytes / 8, self.quota.device_bytes);
+        let quota = quota.min(self.thresholds.own_bytes);
         let Some(chain) = self.chains.get(&self.me).filter(|chain| chain.quota_bytes() > quota / 8 * 7) else {
             return Vec::new();
         };

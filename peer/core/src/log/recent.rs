@@ -13,15 +13,12 @@ use std::sync::Arc;
 
 use rockpool_proto::DeviceId;
 
-use super::MessageLog;
+use super::{MessageLog, Thresholds};
 use crate::common::record::EmptyView;
 use crate::entry::{EntryId, EntryRange, StoredEntry};
 use crate::roster::Directory;
 
-/// A chain that lacks fewer entries catches up in a moment.
-const FAR_BEHIND: u64 = 1_024;
-/// The entries that are held of one chain, and the bytes of all.
-const ENTRIES_MAX: u64 = 64;
+/// The bytes that are held of all chains.
 const BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, Default)]
@@ -32,11 +29,17 @@ pub(super) struct RecentEntries {
 
 impl RecentEntries {
     /// Holds a verified entry, if it is far ahead of its chain or follows a held one.
-    pub(super) fn add(&mut self, entry: &StoredEntry, chain_length: u64) {
+    pub(super) fn add(
+        &mut self,
+        entry: &StoredEntry,
+        chain_length: u64,
+        Thresholds { far_behind, recent_entries, .. }: Thresholds,
+    ) {
         let id = entry.id;
         let last = self.entries.range(EntryRange::whole(id.device).ids()).next_back().map(|(last, _)| last.counter);
-        if last.map_or(id.counter - chain_length > FAR_BEHIND, |last| id.counter > last.saturating_sub(ENTRIES_MAX)) {
-            self.forget_up_to(EntryId { counter: id.counter.saturating_sub(ENTRIES_MAX), ..id });
+        if last.map_or(id.counter - chain_length > far_behind, |last| id.counter > last.saturating_sub(recent_entries))
+        {
+            self.forget_up_to(EntryId { counter: id.counter.saturating_sub(recent_entries), ..id });
             if self.bytes < BYTES_MAX && !self.entries.contains_key(&id) {
                 self.bytes += entry.wire_bytes();
                 self.entries.insert(id, entry.clone());
@@ -53,8 +56,9 @@ impl RecentEntries {
 impl MessageLog {
     /// Returns the first recent entry to request of a chain with this head, if it is far behind.
     pub(super) fn first_missing_recent(&self, device: DeviceId, head: u64) -> Option<u64> {
-        let is_far = head.saturating_sub(self.chain_length(device)) > FAR_BEHIND + ENTRIES_MAX;
-        let mut counters = head.saturating_sub(ENTRIES_MAX - 1)..=head;
+        let Thresholds { far_behind, recent_entries, .. } = self.thresholds;
+        let is_far = head.saturating_sub(self.chain_length(device)) > far_behind + recent_entries;
+        let mut counters = head.saturating_sub(recent_entries - 1)..=head;
         (is_far && self.may_show_early(device))
             .then(|| counters.find(|&counter| !self.recent.entries.contains_key(&EntryId { device, counter })))?
     }

@@ -27,6 +27,23 @@ impl Default for LogQuota {
     }
 }
 
+/// The sizes from which a chain is treated as long.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Thresholds {
+    /// Our own checkpoints keep less than this.
+    pub(super) own_bytes: u64,
+    /// A chain that lacks fewer entries catches up in a moment.
+    pub(super) far_behind: u64,
+    /// The newest entries that are shown of a chain that is far behind.
+    pub(super) recent_entries: u64,
+}
+
+impl Thresholds {
+    pub(super) const USUAL: Thresholds =
+        Thresholds { own_bytes: limits::LOG_BYTES_PER_DEVICE_MAX, far_behind: 1_024, recent_entries: 64 };
+    pub(crate) const LOW: Thresholds = Thresholds { own_bytes: 12_000, far_behind: 8, recent_entries: 4 };
+}
+
 /// Whether a retention rule was set by the pool or by this device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum RetentionScope {

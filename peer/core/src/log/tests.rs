@@ -402,16 +402,43 @@ fn checkpoint_removes_earlier_entries_locally_and_for_newcomers() {
     // Test a device with no entries, and one offline since the second entry. Neither skips entries without the author's
     // checkpoint.
     for known in [0, 2] {
-        let mut newcomer = empty_log(3);
+        let mut disk = Memory::default();
+        let mut newcomer = open_log(3, &disk);
         entries[..known].iter().for_each(|entry| drop(newcomer.insert(&directory, entry.clone(), 0)));
         let page = log.read_entry_page(device, known as u64 + 1, 7);
         assert!(matches!(newcomer.insert(&directory, (*page[1]).clone(), 0), InsertOutcome::Early));
         for entry in page {
             newcomer.insert_or_skip(&directory, StoredEntry::from_wire(POOL, entry.to_wire()).unwrap(), 0, true);
         }
-        assert_eq!((ids(&newcomer).as_slice(), newcomer.devices_missing_bodies().count()), (kept.as_slice(), 0));
+        let shown = Vec::from_iter(entries[..known].iter().map(|it| it.id).chain(kept));
+        assert_eq!((ids(&newcomer), newcomer.devices_missing_bodies().count()), (shown.clone(), 0));
         assert!(matches!(newcomer.insert(&directory, entries[0].clone(), 0), InsertOutcome::Known));
+        write_pending_batch(&mut newcomer, &mut disk);
+        let mut reopened = open_log(3, &disk);
+        assert_eq!((ids(&reopened), reopened.stored_bytes(device)), (shown, newcomer.stored_bytes(device)));
+        assert_eq!(reopened.read_entry_page(device, 1, 7), log.read_entry_page(device, 1, 7));
+
+        // What precedes the gap still obeys retractions, and the limit of the archive.
+        let retraction = signed_entry(1, 8, Some(entries[6].hash()), 9_002, Body::Retract(entry_id_of(1, 1)));
+        reopened.insert(&directory, retraction, 0);
+        assert_eq!([1, 2].map(|it| reopened.has_body(entry_id_of(1, it))), [false, known > 0]);
+        reopened.quota.archive_bytes = 0;
+        reopened.trim_archive(&directory, device);
+        write_pending_batch(&mut reopened, &mut disk);
+        assert_eq!(ids(&open_log(3, &disk))[..4], kept);
     }
+}
+
+#[test]
+fn own_entries_behind_a_lost_one_return_with_it() {
+    let (directory, mut disk) = (directory(&[1]), Memory::default());
+    let mut log = open_log(1, &disk);
+    let entries = ["a", "b", "c"].map(|it| log.append(&keys(1), &directory, 5_000, text(it)));
+    log.disk.remove_entries(keys(1).device_id(), 2, 2);
+    write_pending_batch(&mut log, &mut disk);
+    let mut reopened = open_log(1, &disk);
+    reopened.insert(&directory, (*entries[1]).clone(), 5_000);
+    assert_eq!(ids(&reopened), ids(&log));
 }
 
 #[test]

@@ -221,6 +221,18 @@ impl Peer {
         self.log.shortened_chains.pop_first()
     }
 
+    /// Treats a few dozen entries as a long history, so that a simulation reaches checkpoints and catching up.
+    #[doc(hidden)]
+    pub fn lower_thresholds(&mut self) {
+        self.log.thresholds = crate::log::Thresholds::LOW;
+    }
+
+    /// Returns the next device some of whose entries were skipped, because the other devices have deleted them.
+    #[doc(hidden)]
+    pub fn poll_gapped_chain(&mut self) -> Option<DeviceId> {
+        self.log.gapped_chains.pop_first()
+    }
+
     /// Returns how far this device's clock is ahead of the cluster's, once that has told its time.
     #[doc(hidden)]
     pub fn clock_lead_ms(&self) -> Option<i64> {

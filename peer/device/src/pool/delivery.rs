@@ -63,6 +63,12 @@ impl OpenPool {
                 "the oldest messages of {author} were deleted here, because they exceed a storage limit"
             ));
         }
+        while let Some(device) = self.machine.peer.poll_gapped_chain() {
+            let author = super::view::device_view(self.peer(), device).author;
+            self.warn(format!(
+                "some messages of {author} are missing here, because the other devices have deleted them at a storage limit"
+            ));
+        }
         let count = self.machine.peer.take_expired_unsent();
         if count > 0 && other_devices(self.peer()).next().is_some() {
             self.warn(format!("{count} of your messages expired before they reached another device"));

@@ -140,6 +140,11 @@ impl OpenPool {
     }
 
     #[doc(hidden)]
+    pub fn lower_thresholds(&mut self) {
+        self.machine.peer.lower_thresholds();
+    }
+
+    #[doc(hidden)]
     pub fn in_environment(
         opening: OpenOptions,
         Environment { wall_clock, seed }: Environment,

@@ -35,7 +35,7 @@ fn extreme_counters_and_timestamps_are_harmless() {
     let end = StoredEntry::write(&keys(1), POOL, end, header, text("the end"));
     log.insert_or_skip(&directory, end.clone(), 5_000, true);
     log.insert(&directory, end, 5_000);
-    assert_eq!(ids(&log).iter().filter(|id| id.device == keys(1).device_id()).count(), 1);
+    assert_eq!(ids(&log).iter().filter(|id| id.device == keys(1).device_id()).count(), 2);
 }
 
 #[test]
