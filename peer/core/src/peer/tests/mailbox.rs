@@ -580,3 +580,14 @@ fn clock_that_the_cluster_and_a_neighbour_contradict_dates_nothing() {
         assert!(entry.header.time.ms.abs_diff(said_ms) < 1_000, "{off_ms} ms off");
     }
 }
+
+#[test]
+fn device_knows_that_its_clock_is_a_year_off() {
+    for off_ms in [-365 * 86_400_000, 365 * 86_400_000] {
+        let mut world = pool_with_mailbox(&[1, 2]);
+        visit(&mut world, BOB, []);
+        world.nodes[BOB].clock_off_ms = off_ms;
+        start(&mut world, BOB);
+        assert!(world.peer(BOB).clock_lead_ms().unwrap().abs_diff(off_ms) < 120_000);
+    }
+}

@@ -247,7 +247,9 @@ impl Transfers {
                 self.provided.retain(|root, _| ctx.open_offers_of(*root).next().is_some());
                 self.provided.insert(manifest.root(), manifest);
             }
-            TransferCommand::ServeWhispered(offer, manifest) => self.seeding.seed_whispered_download(offer, manifest),
+            TransferCommand::ServeWhispered(offer, manifest) => {
+                self.seeding.seed_whispered_download(ctx, offer, manifest)
+            }
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
             TransferCommand::MarkIncomplete(root) => self.seeding.mark_incomplete(ctx, root),
             TransferCommand::ProvideBases(download, bases) => self.downloads.set_bases(download, bases),
@@ -375,8 +377,10 @@ impl Transfers {
 
     /// Counts the linked devices that offer or announce `root`, and this device if it serves it.
     pub(super) fn reachable_seeders(&self, links: &Links, log: &MessageLog, offers: &[EntryId], root: Root) -> usize {
-        let is_disclaimed =
-            |id: EntryId| log.kind(id) == Some(Kind::FileOffer) && self.downloads.has_disclaimed(id.device, root);
+        let is_disclaimed = |id: EntryId| {
+            let name = if log.kind(id) == Some(Kind::FileOffer) { root } else { seeding::whisper_tag(id.counter) };
+            self.downloads.has_disclaimed(id.device, name)
+        };
         let offers_it = |device| offers.iter().any(|id| id.device == device && !is_disclaimed(*id));
         let others = links.linked().filter(|device| self.downloads.has_announced(*device, root) || offers_it(*device));
         // The mailbox is no second copy, since it lets go of what this device has.
@@ -395,7 +399,7 @@ impl Transfers {
             self.provided.remove(&manifest.root());
             match ctx.is_public(offer) {
                 true => self.seeding.seed_download(ctx, manifest),
-                false => self.seeding.seed_whispered_download(offer, manifest),
+                false => self.seeding.seed_whispered_download(ctx, offer, manifest),
             }
         }
         let has_lost_routes = self.downloads.share(ctx);

@@ -113,19 +113,24 @@ impl Seeding {
             self.own_offers_by_root.remove(&(before, Some(id)));
         }
         self.own_offers_by_root.insert((manifest.root(), Some(id)));
-        self.incomplete.remove(&manifest.root());
+        self.mark_whole(ctx, manifest.root());
         if ctx.is_public(id) { self.seed_publicly(ctx, manifest) } else { self.seeder.add_manifest(manifest) }
     }
 
     pub(super) fn seed_download(&mut self, ctx: &mut TransferContext<'_>, manifest: Arc<Manifest>) {
         self.downloaded.insert(manifest.root());
-        self.incomplete.remove(&manifest.root());
+        self.mark_whole(ctx, manifest.root());
         self.seed_publicly(ctx, manifest);
     }
 
-    pub(super) fn seed_whispered_download(&mut self, offer: EntryId, manifest: Arc<Manifest>) {
+    pub(super) fn seed_whispered_download(
+        &mut self,
+        ctx: &mut TransferContext<'_>,
+        offer: EntryId,
+        manifest: Arc<Manifest>,
+    ) {
         self.whispered.insert(manifest.root(), offer);
-        self.incomplete.remove(&manifest.root());
+        self.mark_whole(ctx, manifest.root());
         self.seeder.add_manifest(manifest);
     }
 
@@ -199,12 +204,23 @@ impl Seeding {
         }
     }
 
-    /// Tells a device which public content we cannot serve whole.
+    fn mark_whole(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
+        if self.incomplete.remove(&root) {
+            for reader in Vec::from_iter(ctx.sender.links.linked()) {
+                for roots in own_whisper_tags(ctx, reader, &[root]).chunks(ROOTS_PER_FRAME_MAX) {
+                    ctx.sender.send(reader, Frame::Seeding { roots: roots.to_vec(), stopped: Vec::new() });
+                }
+            }
+        }
+    }
+
+    /// Tells a device which public content, and which of our whispers to it, we cannot serve whole.
     fn disclaim(&self, ctx: &mut TransferContext<'_>, device: DeviceId, mut roots: Vec<Root>) {
+        let whispers = own_whisper_tags(ctx, device, &roots);
         roots.retain(|root| {
             self.public.contains(root) || ctx.open_offers_of(*root).any(|id| id.device == ctx.me() && ctx.is_public(id))
         });
-        for stopped in ctx.roots_readable_by(device, roots).chunks(ROOTS_PER_FRAME_MAX) {
+        for stopped in [ctx.roots_readable_by(device, roots), whispers].concat().chunks(ROOTS_PER_FRAME_MAX) {
             ctx.sender.send(device, Frame::Seeding { roots: Vec::new(), stopped: stopped.to_vec() });
         }
     }
@@ -216,7 +232,7 @@ impl Seeding {
     }
 
     pub(super) fn announce_again(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
-        self.incomplete.remove(&root);
+        self.mark_whole(ctx, root);
         if self.public.contains(&root) {
             self.announce_change(ctx, &[root], &[]);
         }
@@ -400,6 +416,21 @@ impl Seeding {
         let (total_bytes, data) = (encoded.len() as u64, encoded.slice(start..end));
         ctx.sender.send(device, Frame::ManifestPage { root, offset, total_bytes, data });
     }
+}
+
+/// Returns what stands for a whisper's files in a `Seeding` frame. By its root, a reader would fetch them for the whole pool.
+pub(super) fn whisper_tag(counter: u64) -> Root {
+    Root(blake3::derive_key("rockpool 2027 whispered files v1", &counter.to_be_bytes()))
+}
+
+fn own_whisper_tags(ctx: &TransferContext<'_>, reader: DeviceId, roots: &[Root]) -> Vec<Root> {
+    let is_for_reader = |id: &EntryId| id.device == ctx.me() && ctx.log.is_whispered_to(ctx.directory, *id, reader);
+    roots
+        .iter()
+        .flat_map(|root| ctx.open_offers_of(*root))
+        .filter(is_for_reader)
+        .map(|id| whisper_tag(id.counter))
+        .collect()
 }
 
 #[cfg(test)]
