@@ -3,11 +3,13 @@
 import type { Event } from "../../peer/page/api";
 import { summarizeBacklog } from "../../peer/page/shell/backlog";
 import { visitAsGuest } from "./steps";
-import { exportStorage } from "./storage";
+import { exportStorage, importStorage } from "./storage";
 import { guestLink, serve } from "./tabs";
 import { expect, message, say, test } from "./world";
 
-test("a tab reads and deletes packed messages across restarts, with nobody else online", async ({ world }) => {
+test("a tab reads and deletes packed messages with nobody else online, and fetches damaged ones again", async ({
+  world,
+}) => {
   const url = await serve(world);
   const [ann] = await world.pool("ann");
   const said = [];
@@ -25,7 +27,7 @@ test("a tab reads and deletes packed messages across restarts, with nobody else 
 
   await page.goto("about:blank");
   const { databases, files } = await exportStorage(page.context(), url);
-  const packed = Object.entries(files).find(([name]) => name.startsWith("log-"))![1];
+  const [file, packed] = Object.entries(files).find(([name]) => name.startsWith("log-"))!;
   expect(packed.length).toBeGreaterThan(160_000);
   expect(databases.find(({ name }) => name === "rockpool")!.version, "earlier releases must refuse it").toBe(2);
   await page.goto(url);
@@ -33,6 +35,16 @@ test("a tab reads and deletes packed messages across restarts, with nobody else 
   await page.getByRole("searchbox").fill("note");
   await page.keyboard.press("Enter");
   await expect(page.getByText("39 results")).toBeVisible();
+
+  await page.goto("about:blank");
+  await importStorage(page.context(), url, { databases: [], files: { [file]: "" }, local: {} });
+  await page.goto(url);
+  await expect(page.getByText(/history is damaged/).first()).toBeVisible();
+  await ann.open("reef");
+  await page.reload();
+  await expect(message(page, "note 39.")).toBeAttached();
+  await say(page, "all back");
+  await ann.daemon!.says(/all back/);
 });
 
 test("a backlog's events become one summary, but own messages and retractions pass", async () => {

@@ -10,9 +10,9 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use js_sys::{Array, Uint8Array};
-use rockpool_device::api::ApiError;
+use rockpool_device::api::{ApiError, ErrorCode};
 use rockpool_device::packed_rows::{BlockFile, Changes, PackedRows, has_blocks};
-use rockpool_peer_core::{Table, View};
+use rockpool_peer_core::{Record, Table, View};
 use rockpool_proto::PoolId;
 use send_wrapper::SendWrapper;
 use tokio::sync::{mpsc, oneshot};
@@ -148,6 +148,10 @@ async fn run_writer_task(
             durable.write(&browser, &pool, changes).await.inspect_err(|it| drop(durable.failure.set(it.clone())));
         batches.drain(..).for_each(|(_, done)| done(outcome.clone()));
     }
+    if durable.check().is_err_and(|error| error.code == ErrorCode::Damaged) {
+        // After a failure, the next opening meets the damage again.
+        let _ = durable.repair(&browser, &pool).await;
+    }
 }
 
 impl DurableRows {
@@ -159,6 +163,18 @@ impl DurableRows {
     async fn write(&self, browser: &Browser, pool: &str, changes: Changes) -> Result<(), ApiError> {
         self.check()?;
         let transaction = self.rows.borrow_mut().prepare(changes)?;
+        self.commit(browser, pool, transaction).await
+    }
+
+    async fn repair(&self, browser: &Browser, pool: &str) -> Result<(), ApiError> {
+        let mut transaction = self.rows.borrow_mut().prepare_repair()?;
+        // This device's own entries may be among the lost ones.
+        let mark = Record::restored_mark();
+        transaction.insert(key(mark.table.name(), &mark.key), mark.value);
+        self.commit(browser, pool, transaction).await
+    }
+
+    async fn commit(&self, browser: &Browser, pool: &str, transaction: Changes) -> Result<(), ApiError> {
         let rows = transaction.iter().map(|(key, value)| {
             [&key[..]].into_iter().chain(value.as_deref()).map(Uint8Array::from).collect::<Array>()
         });

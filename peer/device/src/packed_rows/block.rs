@@ -77,6 +77,6 @@ pub(super) fn erase(file: &impl BlockFile, extent: Range<u64>) {
 }
 
 pub(super) fn damaged() -> ApiError {
-    let text = "this tab's history is damaged. Clear this site's data in the browser, then link it as a new device";
+    let text = "a part of this tab's history is damaged. Open the pool again: it returns from the other devices";
     ApiError::new(ErrorCode::Damaged, text)
 }

@@ -19,11 +19,12 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use prost::Message as _;
+use rockpool_peer_core::Record;
 use rockpool_proto::DeviceId;
 
 pub use self::block::BlockFile;
 use self::block::{Block, BlockRows, erase};
-use crate::api::ApiError;
+use crate::api::{ApiError, ErrorCode};
 
 /// The key of a block's row is this, and the block's last key.
 const BLOCK_PREFIX: &[u8] = b"blocks\0";
@@ -127,6 +128,35 @@ impl<F: BlockFile> PackedRows<F> {
         }
         changes.retain(|key, value| value.is_some() || self.loose.contains_key(key) || key.starts_with(BLOCK_PREFIX));
         Ok(changes)
+    }
+
+    /// Reads all blocks, and returns the transaction that drops the damaged ones. What they held is then requested again.
+    pub fn prepare_repair(&mut self) -> Result<Changes, ApiError> {
+        let ([entries, bodies, index], mut changes, mut damaged) = (PACKED_PREFIXES, Changes::new(), Vec::new());
+        for (last, block) in &self.blocks {
+            match block.read(&self.file) {
+                Err(error) if error.code == ErrorCode::Damaged => damaged.push((last.clone(), block.first_key.clone())),
+                read => drop(read?),
+            }
+        }
+        self.apply(damaged.iter().map(|(last, _)| ([BLOCK_PREFIX, last].concat(), None)).collect())?;
+        for (last, first) in &damaged {
+            changes.insert([BLOCK_PREFIX, last].concat(), None);
+            let ids = [entries, bodies].iter().find_map(|it| first.strip_prefix(*it).zip(last.strip_prefix(*it)));
+            let Some((first, last)) = ids else { continue };
+            // Neither a header nor a page of the index may claim what is lost.
+            let (pages, end) = ([index, &first[..DeviceId::LENGTH]].concat(), [entries, last].concat());
+            self.scan(entries, &[entries, first].concat(), &mut |key, value| {
+                let header = Record::entry_without_body(value).filter(|_| *key <= *end);
+                changes.extend(header.map(|it| (key.into(), Some(it))));
+                *key < *end
+            })?;
+            self.scan(&pages, &pages, &mut |key, _| {
+                changes.insert(key.into(), None);
+                true
+            })?;
+        }
+        self.prepare(changes)
     }
 
     pub fn apply(&mut self, transaction: Changes) -> Result<(), ApiError> {

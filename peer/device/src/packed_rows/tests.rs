@@ -2,7 +2,6 @@ use std::cell::Cell;
 use std::ops::Range;
 
 use super::*;
-use crate::api::ErrorCode;
 
 type Row = (Vec<u8>, Option<Bytes>);
 
