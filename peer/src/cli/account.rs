@@ -246,6 +246,10 @@ pub(super) async fn run_server_command(context: &Context, command: ServerCommand
 
 /// Prints a login to an existing account, after numbering a default device name that another of its devices has.
 async fn print_new_login(context: &Context, cluster: &Cluster, session: LoginSession) {
+    // The pool may have been closed for lack of this login.
+    if context.home.ending().is_some_and(|it| it.reason.is_some() && it.read) {
+        context.home.set_ending(None);
+    }
     print_login(context, &device_names::make_distinct(cluster, session, &host_name()).await, None, None);
 }
 

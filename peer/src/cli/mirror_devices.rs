@@ -1,8 +1,9 @@
 //! The further devices of `mirror --own-device`, whose homes are inside this one's.
 
+use rockpool_device::operations::account::further_device_suffix;
 use rockpool_device::operations::pools::ensure_trusted;
 use rockpool_proto::PoolId;
-use rockpool_proto::meta::v1::{Device, DeviceType};
+use rockpool_proto::limits::DISPLAY_NAME_CHARS_MAX;
 
 use super::known_pools::{find_pool, id_bytes};
 use super::mirror::MirrorArgs;
@@ -28,14 +29,6 @@ pub(super) fn warn_of_remaining(main: &HomeFolder, pool: Option<PoolId>) {
                 "Warning: your device {name} keeps its own login, keys and history. Do the same there, with --home {path}"
             );
         }
-    }
-}
-
-/// Names the devices that probably share a machine with a revoked one. Only their names tell.
-pub(super) fn warn_of_namesakes(revoked: &Device, all: &[Device]) {
-    let (prefix, servers) = (format!("{}-", revoked.name), all.iter().filter(|it| it.r#type() == DeviceType::Server));
-    for other in servers.filter(|it| it.revoked_at_us == 0 && it.name.starts_with(&prefix)) {
-        note!("Warning: if {} is on the same machine, revoke it too", print::sanitize_line(&other.name));
     }
 }
 
@@ -79,7 +72,8 @@ pub(super) async fn find_or_link(main: &HomeFolder, args: &MirrorArgs) -> Result
         }
         _ => {
             ensure_trusted(&cluster, &pool, false).await?;
-            let name = format!("{}-{}", main.must_session()?.device_name, pool.name);
+            let suffix = further_device_suffix(&main.must_session()?.device_id);
+            let name = String::from_iter(pool.name.chars().take(DISPLAY_NAME_CHARS_MAX - suffix.len())) + &suffix;
             super::account::linking::link_local_device(&cluster, &home, &name).await.map(|()| Some(home))
         }
     }

@@ -158,7 +158,52 @@ pub async fn revoke_device(
     revoke_device_with_remedies(cluster, id, reload, &|warning| warn(warning.text)).await
 }
 
+/// Returns how the names of a device's further devices end, which have their homes inside its own.
+#[doc(hidden)]
+pub fn further_device_suffix(device_id: &str) -> String {
+    format!(" (mirror of {device_id:.12})")
+}
+
+/// Revokes a device and its further devices, since whoever has its disk has theirs.
 pub(crate) async fn revoke_device_with_remedies(
+    cluster: &Cluster,
+    id: &[u8],
+    reload: impl Future<Output = ()>,
+    warn: WarnWithRemedy<'_>,
+) -> Result<Device, ApiError> {
+    let (suffix, own) = (further_device_suffix(&hex::encode(id)), cluster.home().must_session()?.device_id);
+    // A thief's device goes first, and this one last, since it signs the others.
+    if hex::encode(id) == own {
+        revoke_further_devices(cluster, &suffix, &own, warn).await?;
+        return revoke_one_device(cluster, id, reload, warn).await;
+    }
+    let revoked = revoke_one_device(cluster, id, reload, warn).await?;
+    if let Err(error) = revoke_further_devices(cluster, &suffix, &own, warn).await {
+        warn(
+            WarningView::from(error)
+                .in_context(|why| format!("If a device's name ends in{suffix}, revoke it too ({why})")),
+        );
+    }
+    Ok(revoked)
+}
+
+async fn revoke_further_devices(
+    cluster: &Cluster,
+    suffix: &str,
+    own: &str,
+    warn: WarnWithRemedy<'_>,
+) -> Result<(), ApiError> {
+    for other in cluster.devices().await?.iter().filter(|it| it.revoked_at_us == 0 && it.name.ends_with(suffix)) {
+        if other.r#type() == DeviceType::Server && hex::encode(&other.device_id) != own {
+            revoke_one_device(cluster, &other.device_id, async {}, warn).await?;
+            let name = rockpool_peer_core::names::sanitize_for_display(&other.name);
+            warn(format!("{name} is on the same machine, and is revoked too").into());
+        }
+    }
+    Ok(())
+}
+
+async fn revoke_one_device(
     cluster: &Cluster,
     id: &[u8],
     reload: impl Future<Output = ()>,

@@ -1,7 +1,7 @@
 //! Device linking: `device link` runs on the new device, `device confirm` on one that has the account key.
 
 use rockpool_device::operations::account::parse_link_code;
-use rockpool_proto::limits::{DEVICE_LINK_SECONDS, DISPLAY_NAME_CHARS_MAX};
+use rockpool_proto::limits::DEVICE_LINK_SECONDS;
 use rockpool_seal::link::LinkCode;
 use serde_json::json;
 
@@ -61,7 +61,7 @@ pub(in crate::cli) async fn link_local_device(
 ) -> Result<(), ApiError> {
     cluster.account_keys().await?;
     home.save_server(&cluster.home().must_server()?)?;
-    let name = Some(String::from_iter(name.chars().take(DISPLAY_NAME_CHARS_MAX)).trim_end().to_owned());
+    let name = Some(name.to_owned());
     let device = device_identity(&home.device_secret()?, DeviceArgs { name, kind: DeviceKind::Server });
     let (new, (show, shown)) = (cluster_of(home)?, tokio::sync::oneshot::channel());
     let link = new.link(&device, |code| {

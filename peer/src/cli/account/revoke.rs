@@ -9,7 +9,7 @@ use rockpool_device::operations::account as operations;
 use super::{device_json, find_device};
 use crate::api::{ApiError, ErrorCode};
 use crate::cli::stranded::{self, Departure, Stranded};
-use crate::cli::{Context, confirm, mirror_devices, paths, print, secret};
+use crate::cli::{Context, confirm, paths, print, secret};
 use crate::client::Cluster;
 use crate::home::HomeFolder;
 use crate::local_client;
@@ -19,7 +19,9 @@ use crate::store::Store;
 #[command(after_help = "\
 The device's logins and the passkeys that it registered end, and it erases its keys when it next reaches the cluster. A copy of \
 its keys can no longer add a device or read newly saved messages. On a terminal, the command then offers to change your \
-password: do that if anybody else may know it.")]
+password: do that if anybody else may know it.
+
+Files that only that device has can no longer be fetched. If you still have it, download them first.")]
 pub(in crate::cli) struct RevokeArgs {
     /// The device's name, id or unique id prefix
     device: String,
@@ -55,10 +57,6 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
     let revoked = operations::revoke_device(cluster, &device.device_id, reload, &print::warn).await?;
     if !context.json {
         say!("{} is revoked", print::sanitize_line(&revoked.name));
-    }
-    match is_own {
-        true => mirror_devices::warn_of_remaining(&context.home, None),
-        false => mirror_devices::warn_of_namesakes(device, &devices),
     }
 
     let has_password = !is_own && !session.is_guest();

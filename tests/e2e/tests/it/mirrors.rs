@@ -41,5 +41,7 @@ fn a_pool_is_mirrored_by_its_own_device_while_another_is_open() -> Result<()> {
     assert_eq!(server.must(&["status"])?["pool"], "reef");
     server.must(&["mirror", "crew", "--off"])?;
     assert!(further.0.must(&["mirror", "crew"])?["disk_bytes"].is_null());
+    laptop.must(&["device", "revoke", "server"])?;
+    assert_ne!(further.0.run(&["whoami"])?.code, Some(0));
     Ok(())
 }
