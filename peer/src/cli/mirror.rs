@@ -1,5 +1,6 @@
 //! The `mirror` command: makes this device an always-on member that serves a pool's files.
 
+use std::io::IsTerminal;
 use std::num::NonZeroU64;
 
 use clap::Args;
@@ -35,6 +36,9 @@ pub(super) struct MirrorArgs {
     /// Stop, and delete the mirrored files, also those in the trash
     #[arg(long, conflicts_with = "disk")]
     off: bool,
+    /// Do not ask on a terminal before deleting what may be last copies
+    #[arg(long, requires = "off")]
+    yes: bool,
 }
 
 fn parse_disk_limit(text: &str) -> Result<u64, String> {
@@ -76,6 +80,9 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         Err(error) => return Err(error.clone()),
     };
     let name = print::sanitize_line(&name);
+    if args.off && !args.yes && !context.json && std::io::stdin().is_terminal() {
+        confirm_last_copies(context, &id.to_string()).await?;
+    }
     let change = if args.off { Some(0) } else { args.disk };
     if let Some(disk_bytes) = change {
         home.save_mirror_limit(id, NonZeroU64::new(disk_bytes))?;
@@ -116,6 +123,18 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         say!("offers  {} kept, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);
     });
     Ok(())
+}
+
+async fn confirm_last_copies(context: &Context, pool_id: &str) -> Result<(), ApiError> {
+    let folders =
+        context.home.mirror_path(pool_id).read_dir().into_iter().flatten().flatten().filter(|it| it.path().is_dir());
+    let mut last = std::collections::BTreeSet::from_iter(folders.flat_map(|it| it.file_name().into_string()));
+    if let Some(mut local) = connect_if_open(context, pool_id).await? {
+        let all = super::downloads::fetch_all_downloads(&mut local).await?;
+        all.iter().filter(|it| it.seeders > 1).for_each(|it| _ = last.remove(&it.offer));
+    }
+    let question = format!("No other reachable device has {} of the mirrored offers. Delete them?", last.len());
+    super::confirm::confirm(context, &question, last.is_empty())
 }
 
 /// Connects to the daemon if it has this pool open.

@@ -8,6 +8,7 @@ use rockpool_peer_core::{Input, RangeJob, ReadRange, Root, Ticket};
 use super::LoopEvent;
 use super::file_jobs::{self, AtHand, JobOutput, disk_error};
 use super::pool_daemon::PoolDaemon;
+use super::reuse::HeldCopy;
 use super::storage::store_error;
 use crate::api::ApiError;
 use crate::files::Download;
@@ -118,21 +119,21 @@ impl PoolDaemon {
                     }
                 }
                 let (mut trash, is_early) = (self.home.trash().batch(), matches!(job, FileJob::Audit { .. }));
-                let copies = record.offer.filter(|_| is_early).map(|id| self.open.peer().local_copies(id, &manifest));
-                let copies = Vec::from_iter(
-                    copies.iter().flatten().filter_map(|it| Some((self.storage.sources.get(it.holder)?, it.held_item))),
-                );
+                let mirror = self.open.is_mirrored(&record).then(|| self.home.mirror_path(&pool.to_string()));
+                let offer = record.offer.filter(|_| is_early || (job == FileJob::Complete && mirror.is_some()));
+                let copies = offer.into_iter().flat_map(|id| self.open.peer().local_copies(id, &manifest));
+                let copies = Vec::from_iter(copies.filter_map(|positions| {
+                    Some(HeldCopy { source: self.storage.sources.get(positions.holder)?, positions })
+                }));
                 let leftovers =
                     record.offer.map(|id| Leftovers { store: self.storage.store.clone(), pool, sender: id.device });
-                let repaired = files.clone().filter(|_| job == FileJob::Complete && self.open.is_mirrored(&record));
                 self.run_job(token, move || {
-                    repaired.map_or(Ok(()), |it| it.replace_damaged_files()).map_err(disk_error)?;
                     let output = file_jobs::run(
                         job,
                         manifest,
                         &record,
                         files,
-                        &AtHand { earlier, copies, leftovers },
+                        &AtHand { earlier, copies, leftovers, mirror },
                         &mut trash,
                     );
                     if let Some(text) = trash.finish() {

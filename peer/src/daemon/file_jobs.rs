@@ -10,7 +10,7 @@ use rockpool_peer_core::downloads::{DownloadRecord, FileJob, FileState, Outcome,
 use rockpool_peer_core::{Manifest, Root};
 
 use super::offers::source_record;
-use super::reuse::{HeldCopy, reuse};
+use super::reuse::{HeldCopy, link_within, reuse};
 use crate::api::{self, ApiError, ErrorCode, RenamedView};
 use crate::files::{Destination, DiskError, Download, ItemDiskState, RenameReason, Source, TrashBatch};
 use crate::store::{Leftovers, decode_locations, encode_locations};
@@ -36,6 +36,8 @@ pub(super) struct AtHand {
     pub(super) earlier: Vec<EarlierDownload>,
     pub(super) copies: Vec<HeldCopy>,
     pub(super) leftovers: Option<Leftovers>,
+    /// The mirror's folder, if the download is the mirror's.
+    pub(super) mirror: Option<PathBuf>,
 }
 
 /// Runs a job. `files` are the download's open files, if it has any.
@@ -44,7 +46,7 @@ pub(super) fn run(
     manifest: Arc<Manifest>,
     record: &DownloadRecord,
     files: Option<Arc<Download>>,
-    AtHand { earlier, copies, leftovers }: &AtHand,
+    at_hand @ AtHand { earlier, copies, leftovers, mirror }: &AtHand,
     trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
     let to = &record.destination;
@@ -68,6 +70,11 @@ pub(super) fn run(
             Outcome::Allocated(files.made())
         }
         (FileJob::Complete, Some(files)) => {
+            if let Some(mirror) = mirror {
+                files.replace_damaged_files()?;
+                // Equal files may have arrived side by side.
+                link_within(mirror, &files, copies, |_| true);
+            }
             return complete(&files, record, earlier, leftovers.as_ref(), trash);
         }
         (FileJob::Allocate | FileJob::Complete, None) => unreachable!("the manager audits files before it uses them"),
@@ -78,7 +85,7 @@ pub(super) fn run(
         (FileJob::Audit { create_folder: false } | FileJob::RemovePartial, _) if !to.folder.is_dir() => {
             Outcome::FolderMissing
         }
-        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, earlier, copies, trash),
+        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, at_hand, trash),
         (FileJob::RemovePartial, None) => {
             open(manifest, record)?.discard();
             Outcome::Done
@@ -129,8 +136,7 @@ fn open(
 /// Checks every item against the disk, hashing each file that could be complete.
 fn audit(
     files: Download,
-    earlier: &[EarlierDownload],
-    copies: &[HeldCopy],
+    AtHand { earlier, copies, mirror, .. }: &AtHand,
     trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
     let opened = replaced(earlier).map(|(old, manifest)| Ok((open(manifest.clone(), old)?, was_created_by(old))));
@@ -143,6 +149,10 @@ fn audit(
         })
     });
     let mut states = states.collect::<Result<Vec<_>, DiskError>>()?;
+    if let Some(mirror) = mirror {
+        let linked = link_within(mirror, &files, copies, |at| states[at as usize] == FileState::Missing);
+        linked.into_iter().for_each(|at| states[at as usize] = FileState::Complete);
+    }
     let opened = replaced(earlier).map(|(old, manifest)| Ok((old, open(manifest.clone(), old)?)));
     let reused = reuse(&files, &states, opened, earlier, copies)?;
     reused.groups.keys().for_each(|position| states[*position as usize] = FileState::Partial);

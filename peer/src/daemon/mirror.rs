@@ -122,7 +122,7 @@ impl PoolDaemon {
     fn remove_unused_mirror_folders(&mut self) {
         let folder = self.home.mirror_path(&self.pool.to_string());
         let mut kept = BTreeSet::new();
-        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
             let root = root_of(&entry.path());
             if root.is_some_and(|root| !self.downloads.uses_mirror_folder(&self.open, root)) {
                 let offer = root.and_then(|root| {
@@ -140,6 +140,10 @@ impl PoolDaemon {
             } else {
                 kept.extend(root);
             }
+        }
+        let sources = self.mirrored_sources();
+        if let Some(shared) = self.storage.mirror_links.update(&folder, &kept, &sources) {
+            self.open.set_mirror_shared_files(shared);
         }
         self.open.set_mirror_folders(kept);
     }

@@ -38,6 +38,7 @@ mod links;
 mod local_files;
 mod mirror;
 mod mirror_check;
+mod mirror_links;
 mod offer_updates;
 mod offers;
 mod pool_daemon;

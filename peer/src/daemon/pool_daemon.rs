@@ -25,6 +25,8 @@ use crate::store::WriteOutcome;
 
 /// How often this device's offers are checked for changed files.
 pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(10);
+/// A sweep of the spools looks at every offer, so more offers make it rarer.
+const SWEPT_OFFERS_PER_TICK: usize = 500;
 
 /// The part of the pool's [`Work`] that is left to the daemon's driver.
 pub(super) enum Output {
@@ -69,11 +71,16 @@ impl PoolDaemon {
         self.storage.follow_replaced_offers(self.open.peer());
         self.schedule_checks();
         self.open.end_retracted_followings();
-        self.start_automatic_downloads();
+        if self.open.is_mirror_due() {
+            self.update_mirror();
+        }
+        self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
         self.check_mirrored_files();
         self.check_mirrored_content();
         self.erase_trashed_offers();
-        self.storage.remove_unused_spools();
+        if self.storage.ticks.is_multiple_of(1 + self.storage.own_offers.len() / SWEPT_OFFERS_PER_TICK) {
+            self.storage.remove_unused_spools();
+        }
         self.downloads.drop_gone_callers(&self.open);
     }
 

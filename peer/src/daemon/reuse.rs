@@ -1,19 +1,47 @@
 //! Fills a download's missing files with what is on this device already. Everything here blocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
 use rockpool_device::pool::EarlierDownload;
 use rockpool_peer_core::Root;
 use rockpool_peer_core::downloads::{DownloadRecord, FileState, Reused};
-use rockpool_peer_core::transfer::{GroupSet, ItemProgress, useful_base};
+use rockpool_peer_core::transfer::{GroupSet, ItemProgress, LocalCopy, useful_base};
 
-use crate::files::{DiskError, Download, Source};
+use crate::files::{DiskError, Download, Source, SourceFile};
 use crate::store::decode_locations;
 
-/// A served file that has the content of a wanted one, as its source and its position there.
-pub(super) type HeldCopy = (Arc<Source>, u32);
+/// A served file that has the content of a wanted one.
+pub(super) struct HeldCopy {
+    pub(super) source: Arc<Source>,
+    pub(super) positions: LocalCopy,
+}
+
+impl HeldCopy {
+    fn file(&self) -> Option<&SourceFile> {
+        self.source.files.get(self.positions.held_item as usize)?.as_ref()
+    }
+}
+
+/// Links the wanted items of a download to equal files in the `mirror` folder, and returns those items.
+pub(super) fn link_within(
+    mirror: &Path,
+    files: &Download,
+    copies: &[HeldCopy],
+    is_wanted: impl Fn(u32) -> bool,
+) -> BTreeSet<u32> {
+    let (Ok(mirror), mut linked) = (rockpool_os::name::canonicalize(mirror), BTreeSet::new()) else {
+        return BTreeSet::new();
+    };
+    for (LocalCopy { item, holder, .. }, file) in copies.iter().filter_map(|it| Some((it.positions, it.file()?))) {
+        let is_usable = holder != files.manifest().root() && file.path.starts_with(&mirror);
+        if is_usable && is_wanted(item) && !linked.contains(&item) && files.link_to(item, &file.path).is_some() {
+            linked.insert(item);
+        }
+    }
+    linked
+}
 
 /// Tries the partial files of the `replaced` downloads, then whole copies, then earlier versions of the same paths.
 pub(super) fn reuse<'a>(
@@ -33,7 +61,7 @@ pub(super) fn reuse<'a>(
     for old in replaced {
         old.map(|(record, old_files)| filling.take_over(record, &old_files))?;
     }
-    for file in copies.iter().filter_map(|(source, at)| source.files.get(*at as usize)?.as_ref()) {
+    for file in copies.iter().filter_map(HeldCopy::file) {
         filling.copy(&file.path, Some((file.stamp.size_bytes, file.root)));
     }
     // A download is no longer served once the user has changed one of its files, but has the others.

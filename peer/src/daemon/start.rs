@@ -86,6 +86,7 @@ pub(super) fn open(
             check: None,
             mirror_check: None,
             mirror_pass: None,
+            mirror_links: Default::default(),
             ticks: 0,
             spools,
             last_check: Some(loaded.last_check),

@@ -51,7 +51,8 @@ pub(super) struct Storage {
     pub(super) downloads: HashMap<Root, Arc<Download>>,
     pub(super) check: Option<RunningCheck>,
     pub(super) mirror_check: Option<RunningCheck>,
-    pub(super) mirror_pass: Option<super::mirror_check::Pass>,
+    pub(super) mirror_pass: Option<rockpool_device::pool::MirrorPass>,
+    pub(super) mirror_links: super::mirror_links::MirrorLinks,
     pub(super) ticks: usize,
     /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,

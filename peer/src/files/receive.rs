@@ -26,6 +26,7 @@ mod delete;
 mod durability;
 mod folders;
 mod groups;
+mod link;
 mod moved;
 mod read_back;
 mod rename;

@@ -100,7 +100,7 @@ impl Trash {
         let item = TrashItem { offer: offer.map(|id| id.to_string()), ..self.create_item(TrashKind::Copy, folder)? };
         if rockpool_os::rename(folder, self.files_path(item.number)).is_err() {
             // The folder is on another disk.
-            move_tree(folder, &self.files_path(item.number))?;
+            move_tree(folder, &self.files_path(item.number), Moving::ByRename)?;
             remove_tree(folder)?;
         }
         self.finish_item(item)?;
@@ -133,7 +133,11 @@ impl Trash {
 
     /// Moves an item's files into `to`, under numbered names where others are in the way. Returns their paths.
     pub(crate) fn restore(&self, number: u64, to: &Path) -> io::Result<Vec<PathBuf>> {
-        let restored = move_tree(&self.files_path(number), to)?;
+        // A mirror's file may be a link to one that it still holds, which the user's edits must not reach.
+        let is_users =
+            self.items()?.iter().any(|it| it.number == number && it.kind == TrashKind::Replaced && !it.from.is_empty());
+        let restored =
+            move_tree(&self.files_path(number), to, if is_users { Moving::ByRename } else { Moving::ByCopy })?;
         self.delete(number).map(|()| restored)
     }
 
@@ -230,7 +234,7 @@ impl TrashBatch {
                 Some(item) => item.number,
                 None => self.item.insert(self.trash.create_item(TrashKind::Replaced, root)?).number,
             };
-            move_file(parent, name, &self.trash.files_path(number).join(path)).map(drop)
+            move_file(parent, name, &self.trash.files_path(number).join(path), Moving::ByRename).map(drop)
         };
         take().map_err(|error: io::Error| {
             io::Error::other(format!(
@@ -263,7 +267,7 @@ fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
 }
 
 /// Returns the relative paths and the sizes of the files below `root`, in order. Links are not followed.
-fn list_files(root: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+pub(crate) fn list_files(root: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let (mut files, mut folders) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(folder) = folders.pop() {
         for entry in entries(&root.join(&folder))? {
@@ -295,10 +299,20 @@ fn make_writable(root: &Path) -> io::Result<()> {
         .try_for_each(|it| make_writable(&it.path()))
 }
 
-fn move_tree(from: &Path, to: &Path) -> io::Result<Vec<PathBuf>> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Moving {
+    /// Copies only to another disk.
+    ByRename,
+    ByCopy,
+}
+
+fn move_tree(from: &Path, to: &Path, how: Moving) -> io::Result<Vec<PathBuf>> {
     make_writable(from)?;
     let source = Dir::open_ambient_dir(from, ambient_authority())?;
-    list_files(from)?.iter().map(|(path, _)| move_file(&source, path.as_os_str(), &around_files(to, path))).collect()
+    list_files(from)?
+        .iter()
+        .map(|(path, _)| move_file(&source, path.as_os_str(), &around_files(to, path), how))
+        .collect()
 }
 
 /// Joins `path` to `root`, with a numbered name for each folder whose place a file has taken.
@@ -313,7 +327,7 @@ fn around_files(root: &Path, path: &Path) -> PathBuf {
 }
 
 /// Moves a file to `target` or a numbered name beside it, also on another disk. Returns the new path.
-fn move_file(from: &Dir, name: &OsStr, target: &Path) -> io::Result<PathBuf> {
+fn move_file(from: &Dir, name: &OsStr, target: &Path, how: Moving) -> io::Result<PathBuf> {
     let (parent, wanted) = target.parent().zip(target.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(parent)?;
     let to = Dir::open_ambient_dir(parent, ambient_authority())?;
@@ -324,8 +338,10 @@ fn move_file(from: &Dir, name: &OsStr, target: &Path) -> io::Result<PathBuf> {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => continue,
             claimed => drop(claimed?),
         }
-        let moved = rockpool_os::retry_while_held(|| from.rename(name, &to, &new_name))
-            .or_else(|_| copy_durably(from, name, &to, &new_name).and_then(|()| from.remove_file(name)));
+        if how == Moving::ByRename && rockpool_os::retry_while_held(|| from.rename(name, &to, &new_name)).is_ok() {
+            return Ok(parent.join(new_name));
+        }
+        let moved = copy_durably(from, name, &to, &new_name).and_then(|()| from.remove_file(name));
         return moved.inspect_err(|_| drop(to.remove_file(&new_name))).map(|()| parent.join(new_name));
     }
     Err(io::ErrorKind::AlreadyExists.into())

@@ -1,5 +1,8 @@
 //! [`Downloads`], which connects the core's download manager to API callers and to an open pool.
 
+mod automatic;
+mod mirrored;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,10 +18,8 @@ use rockpool_peer_core::{
     TransferCommand,
 };
 
-use super::accepting::{self, Decision};
 use super::caller::{Caller, SendStatus};
 use super::displaced::{self, Displaced};
-use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
 use super::open::OpenPool;
 use super::transfers::{self, DownloadUpdate, ProgressTracker};
@@ -160,157 +161,6 @@ impl Downloads {
         self.request(open, Ok(Request::Retire(root)), Caller::nobody());
     }
 
-    /// Starts the downloads that need no request: new versions of interrupted ones, and offers of accepted devices.
-    /// Those whose folder does not exist, as on an unmounted disk, wait for a later call.
-    pub fn start_automatic(&mut self, open: &mut OpenPool, folder_exists: impl Fn(&Path) -> bool) {
-        for root in Vec::from_iter(self.manager.interrupted()) {
-            let Some(record) = self.manager.record(root) else { continue };
-            let is_new = |(_, new): (EntryId, &FileOffer)| self.manager.record(new.manifest_root).is_none();
-            if self.current_version(open, root, record).is_some_and(is_new) && folder_exists(&record.destination.folder)
-            {
-                self.following.entry(root).or_default();
-            }
-        }
-        self.follow_new_versions(open);
-        self.start_accepted(open, folder_exists);
-    }
-
-    fn start_accepted(&mut self, open: &mut OpenPool, folder_exists: impl Fn(&Path) -> bool) {
-        let was_stuck = std::mem::take(&mut self.is_accepting_stuck);
-        let dismissed = std::mem::take(&mut self.dismissed);
-        self.requested.retain(|(id, _)| !open.peer().log().is_withdrawn(open.peer().directory(), *id));
-        if self.retry_at <= open.machine.time() {
-            self.retry_at = open.machine.time().after(accepting::RETRY_INTERVAL);
-            self.requested.retain(|(_, root)| {
-                self.manager.record(*root).is_none_or(|it| it.failure.is_none() && !open.is_mirrored(it))
-            });
-        }
-        for (device, mut rule) in open.accept_rules() {
-            let mut pending = accepting::pending_offers(open.peer(), device, &rule);
-            let is_settled = |&mut (id, root): &mut (EntryId, Root)| {
-                dismissed.contains(&root)
-                    || (self.requested.contains(&(id, root)) && accepting::has_arrived(open, &self.manager, root))
-            };
-            let mut handled = Vec::from_iter(pending.extract_if(.., is_settled).map(|(id, _)| id));
-            pending.retain(|it| !self.requested.contains(it) && folder_exists(&rule.to));
-            for (id, root) in pending {
-                match accepting::decide(open, &self.manager, &rule, id) {
-                    Decision::Fetch(request) => {
-                        self.requested.insert((id, root));
-                        self.request(open, Ok(request), Caller::nobody());
-                        continue;
-                    }
-                    Decision::Skip(reason) => reason.into_iter().for_each(|text| open.warn(text)),
-                    Decision::Wait => continue,
-                    Decision::Busy => break,
-                    Decision::Stuck => {
-                        self.is_accepting_stuck = true;
-                        break;
-                    }
-                }
-                handled.push(id);
-            }
-            if !handled.is_empty() {
-                accepting::mark_handled(open.peer(), device, &mut rule, &handled);
-                open.update_accept_rule(rule);
-            }
-        }
-        if self.is_accepting_stuck && !was_stuck {
-            open.warn("accepted offers cannot start: too many downloads wait for their files. Delete some".to_owned());
-        }
-    }
-
-    /// Starts and evicts the downloads of the pool's mirror. Call it when offers change, and every few seconds.
-    pub fn update_mirror(&mut self, open: &mut OpenPool) {
-        let awaited = accepting::unlisted_offers(open, &self.manager);
-        let Some(mirror) = &mut open.mirror else { return };
-        for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager, &awaited) {
-            if let Request::Get { offer, .. } = &request
-                && let Some(manifest) = open.mirror.as_ref().and_then(|it| it.manifests.get(&offer.root)).cloned()
-            {
-                open.submit(Command::Transfer(TransferCommand::ProvideManifest(manifest)), Caller::nobody());
-            }
-            self.request(open, Ok(request), Caller::nobody());
-        }
-    }
-
-    /// Returns the user's downloads that a mirror serves in place of its own.
-    #[doc(hidden)]
-    pub fn standing_in_for_mirror(&self, open: &OpenPool) -> BTreeSet<Root> {
-        let is_on = open.mirror.as_ref().is_some_and(|it| it.limit.is_some());
-        let roots = self.manager.records().take_while(|_| is_on).map(|(root, _)| root);
-        let served = roots
-            .filter(|root| open.peer().serves_download(*root) && open.peer().open_offers_of(*root).next().is_some());
-        served.filter(|root| accepting::has_arrived(open, &self.manager, *root)).collect()
-    }
-
-    /// Has the mirror repair its changed copy, or fetch one in place of the user's. Own offers are checked separately.
-    #[doc(hidden)]
-    pub fn on_copy_changed(&mut self, open: &mut OpenPool, root: Root, mut own_roots: impl Iterator<Item = Root>) {
-        if self.manager.is_idle(root) && own_roots.all(|own| own != root) {
-            let command = match self.manager.record(root).is_some_and(|it| open.is_mirrored(it)) {
-                true => Command::Transfer(TransferCommand::MarkIncomplete(root)),
-                false => Command::Unseed(root),
-            };
-            open.submit(command, Caller::nobody());
-            self.repair_mirror(open);
-        }
-    }
-
-    /// Has the mirror fetch at once what it no longer serves whole.
-    #[doc(hidden)]
-    pub fn repair_mirror(&mut self, open: &mut OpenPool) {
-        open.mirror.iter_mut().for_each(|mirror| mirror.retry_at = Time::default());
-        self.update_mirror(open);
-    }
-
-    /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
-    pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
-        // The user's own download takes the record over. The copy stays, since the user may change theirs.
-        let record = self.manager.record(root);
-        let is_superseded_too_soon = || {
-            let offer = record.filter(|it| !it.whispered).and_then(|it| it.offer).or_else(|| open.last_offer_of(root));
-            let name = open.last_offer_of(root).and_then(|id| open.peer().log().offer(id)).map(|it| it.name.clone());
-            let copy = DownloadRecord { offer, name: name.unwrap_or_default(), ..DownloadRecord::default() };
-            super::mirror::must_wait_to_drop(open.peer(), root, &copy)
-        };
-        let is_needed = |mirror: &Mirror| {
-            mirror.limit.is_some()
-                && !mirror.evicted.contains(&root)
-                && (open.peer().open_offers_of(root).next().is_some() || is_superseded_too_soon())
-        };
-        let is_mirrored = |mirror: &Mirror| record.is_some_and(|it| mirror.contains(it)) || is_needed(mirror);
-        open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
-    }
-
-    fn current_version<'a>(
-        &self,
-        open: &'a OpenPool,
-        root: Root,
-        record: &DownloadRecord,
-    ) -> Option<(EntryId, &'a FileOffer)> {
-        // The mirror fetches a new version into a folder of its own.
-        (self.follows_versions && record.is_unfinished() && !open.is_mirrored(record))
-            .then(|| offer_versions::current_version(open.peer(), root, record))?
-    }
-
-    /// Requests the new versions of the superseded downloads that have become idle. Returns whether there were any.
-    fn follow_new_versions(&mut self, open: &OpenPool) -> bool {
-        let due = Vec::from_iter(self.following.extract_if(.., |root, _| self.manager.is_idle(*root)));
-        let is_any_due = !due.is_empty();
-        for (root, callers) in due {
-            let request = self.manager.record(root).and_then(|record| {
-                let (id, offer) = self.current_version(open, root, record)?;
-                let (destination, options) = (record.destination.clone(), record.options.clone());
-                Some(Request::GetWith { offer: Offer::new(open.peer(), id, offer), destination, options })
-            });
-            let request = request.ok_or_else(|| transfers::failure_error(&DownloadFailure::Withdrawn));
-            let nobody = callers.is_empty().then(Caller::nobody);
-            callers.into_iter().chain(nobody).for_each(|caller| self.request(open, request.clone(), caller));
-        }
-        is_any_due
-    }
-
     /// Finds an open offer by id prefix. The id of a superseded, unfinished download stands for its new version, which
     /// is returned with that download's options.
     fn resolve(
@@ -351,7 +201,8 @@ impl Downloads {
         for root in self.manager.interrupted().collect::<Vec<_>>() {
             // The same content may also be whispered or offered by others, with other readers and versions.
             let begun = self.manager.record(root).and_then(|record| record.offer);
-            let same = open.peer().offers().into_iter().find(|(id, it)| Some(*id) == begun && it.manifest_root == root);
+            let same = open.peer().open_offers_of(root).find(|id| Some(*id) == begun);
+            let same = same.and_then(|id| Some((id, open.peer().log().offer(id)?)));
             if let Ok(any) = view::find_offer_to_get(open.peer(), &root.to_string()) {
                 let (id, offer) = same.unwrap_or(any);
                 self.input(open, ManagerInput::Resume(Offer::new(open.peer(), id, offer)));

@@ -12,7 +12,7 @@ use std::time::Duration;
 use rockpool_peer_core::downloads::{Destination, DownloadManager, DownloadRecord, Offer, RecordState, Request};
 use rockpool_peer_core::{EntryId, Kind, Manifest, Peer, Root, Time};
 
-use super::mirror_plan::{Candidate, plan};
+use super::mirror_plan::{Candidate, SharedFiles, plan, used_bytes};
 use super::{offer_versions, view};
 use crate::api::{ApiError, MirrorView};
 
@@ -22,6 +22,8 @@ const FILE_OVERHEAD_BYTES: u64 = 4_096;
 const DOWNLOADS_MAX: usize = 4;
 /// How often failed downloads are tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+/// How long each open offer puts off the next update of a mirror at rest, so that a long history costs no more CPU time.
+const REST_PER_OFFER: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(super) struct Mirror {
@@ -38,6 +40,9 @@ pub(super) struct Mirror {
     unfinished: BTreeSet<Root>,
     /// Their manifests, with which the mirror takes a record back from the user while no seeder is online.
     pub(super) manifests: BTreeMap<Root, Arc<Manifest>>,
+    pub(super) shared: SharedFiles,
+    /// When an update is due even without news.
+    update_at: Time,
     /// The numbers as of the last update.
     usage: MirrorView,
 }
@@ -53,12 +58,18 @@ impl Mirror {
             on_disk: BTreeSet::new(),
             unfinished: BTreeSet::new(),
             manifests: BTreeMap::new(),
+            shared: SharedFiles::new(),
+            update_at: Time::default(),
             usage: MirrorView::default(),
         }
     }
 
     pub(super) fn view(&self) -> MirrorView {
         MirrorView { disk_bytes: self.limit.map(NonZeroU64::get), folder: self.folder.clone(), ..self.usage.clone() }
+    }
+
+    pub(super) fn is_due(&self, now: Time, peer: &Peer) -> bool {
+        self.update_at.min(self.retry_at) <= now || self.queued.iter().any(|root| peer.seeders_in_reach(*root) > 0)
     }
 
     fn folder_of(&self, root: Root) -> PathBuf {
@@ -90,6 +101,7 @@ impl Mirror {
         // The sizes of the copies whose records the user's downloads have taken over.
         let mut held = BTreeMap::new();
         let offers = if self.limit.is_some() { peer.offers() } else { Vec::new() };
+        self.update_at = now.after(REST_PER_OFFER * offers.len() as u32);
         let (mut candidates, mut by_root) = (Vec::new(), BTreeMap::new());
         let is_own = |root| peer.open_offers_of(root).any(|id| peer.serves_offer(id));
         // After a restore, or when a read finds damage, a finished download has nothing to serve.
@@ -144,7 +156,7 @@ impl Mirror {
                 candidates.push(Candidate { root, bytes: held[&root], is_available: false, is_complete: true });
             }
         }
-        let mut plan = plan(self.limit.map_or(0, NonZeroU64::get), &candidates, &held);
+        let mut plan = plan(self.limit.map_or(0, NonZeroU64::get), &candidates, &held, &self.shared);
 
         let is_retry_due = self.retry_at <= now;
         if is_retry_due {
@@ -177,7 +189,7 @@ impl Mirror {
         });
 
         let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();
-        self.usage.used_bytes = held.values().fold(0, |sum, bytes| sum.saturating_add(*bytes));
+        self.usage.used_bytes = used_bytes(&held, &self.shared);
         (self.usage.offers, self.usage.fetching) = ((held.len() - fetching) as u64, fetching as u64);
         let get = |root: Root| {
             let &(id, offer) = by_root.get(&root)?;

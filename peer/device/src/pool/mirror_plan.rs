@@ -24,35 +24,78 @@ pub(super) struct MirrorPlan {
     pub(super) evict: Vec<Root>,
 }
 
+/// For each copy, its files that are also another's, by number and size.
+pub(super) type SharedFiles = BTreeMap<Root, Vec<(u64, u64)>>;
+
+/// The disk space of some copies, in which a shared file counts once.
+struct Space<'a> {
+    shared: &'a SharedFiles,
+    counted: BTreeSet<(u64, u64)>,
+    used_bytes: u64,
+}
+
+impl Space<'_> {
+    fn new(shared: &SharedFiles) -> Space<'_> {
+        Space { shared, counted: BTreeSet::new(), used_bytes: 0 }
+    }
+
+    fn used_with(&self, root: Root, bytes: u64) -> u64 {
+        let counted = self.shared.get(&root).into_iter().flatten().filter(|it| self.counted.contains(it));
+        self.used_bytes.saturating_add(bytes.saturating_sub(counted.map(|(_, size)| size).sum()))
+    }
+
+    fn add(&mut self, root: Root, bytes: u64) {
+        self.used_bytes = self.used_with(root, bytes);
+        self.counted.extend(self.shared.get(&root).into_iter().flatten());
+    }
+}
+
+pub(super) fn used_bytes(held: &BTreeMap<Root, u64>, shared: &SharedFiles) -> u64 {
+    let mut space = Space::new(shared);
+    held.iter().for_each(|(root, bytes)| space.add(*root, *bytes));
+    space.used_bytes
+}
+
 /// Plans the next steps of a mirror that has the downloads `held`, with their sizes.
-pub(super) fn plan(limit_bytes: u64, newest_first: &[Candidate], held: &BTreeMap<Root, u64>) -> MirrorPlan {
+pub(super) fn plan(
+    limit_bytes: u64,
+    newest_first: &[Candidate],
+    held: &BTreeMap<Root, u64>,
+    shared: &SharedFiles,
+) -> MirrorPlan {
     let all = newest_first.iter();
-    let mut wanted = fitting(limit_bytes, all.clone().filter(|it| it.is_complete || it.is_available));
-    let complete = fitting(limit_bytes, all.clone().filter(|it| it.is_complete));
+    let mut wanted = fitting(limit_bytes, shared, all.clone().filter(|it| it.is_complete || it.is_available));
+    let complete = fitting(limit_bytes, shared, all.clone().filter(|it| it.is_complete));
     // An offer that newer copies would push out as soon as it is complete would be fetched again and again.
-    let (mut room, mut newer, mut lasting) = (limit_bytes, complete.iter().peekable(), BTreeSet::new());
+    let (mut space, mut newer, mut lasting) = (Space::new(shared), complete.iter().peekable(), BTreeSet::new());
     for offer in newest_first {
-        lasting.extend((offer.bytes <= room).then_some(offer.root));
-        room -= newer.next_if(|it| it.root == offer.root).map_or(0, |it| it.bytes);
+        lasting.extend((space.used_with(offer.root, offer.bytes) <= limit_bytes).then_some(offer.root));
+        newer.next_if(|it| it.root == offer.root).into_iter().for_each(|it| space.add(it.root, it.bytes));
     }
     wanted.retain(|it| !it.is_complete && lasting.contains(&it.root));
     // A download whose seeders are away keeps its progress while there is room.
     let waiting = all.clone().filter(|it| !it.is_complete && !it.is_available && held.contains_key(&it.root));
-    let unfinished = fitting(limit_bytes, wanted.iter().copied().chain(waiting));
+    let unfinished = fitting(limit_bytes, shared, wanted.iter().copied().chain(waiting));
 
     let kept = BTreeSet::from_iter(complete.iter().chain(&unfinished).map(|it| it.root));
     let evict = Vec::from_iter(held.keys().copied().filter(|root| !kept.contains(root)));
-    let free = held.values().fold(limit_bytes.saturating_mul(2), |free, bytes| free.saturating_sub(*bytes));
-    let fetch = fitting(free, wanted.into_iter().filter(|it| !held.contains_key(&it.root)));
+    let free = limit_bytes.saturating_mul(2).saturating_sub(used_bytes(held, shared));
+    let fetch = fitting(free, shared, wanted.into_iter().filter(|it| !held.contains_key(&it.root)));
     MirrorPlan { fetch: fetch.iter().map(|it| it.root).collect(), evict }
 }
 
 /// Takes each offer once, if it fits beside those before it.
-fn fitting<'a>(mut free_bytes: u64, offers: impl Iterator<Item = &'a Candidate>) -> Vec<&'a Candidate> {
-    let mut roots = BTreeSet::new();
+fn fitting<'a>(
+    free_bytes: u64,
+    shared: &SharedFiles,
+    offers: impl Iterator<Item = &'a Candidate>,
+) -> Vec<&'a Candidate> {
+    let (mut roots, mut space) = (BTreeSet::new(), Space::new(shared));
     let fits = |it: &&Candidate| {
-        let fits = it.bytes <= free_bytes && roots.insert(it.root);
-        free_bytes -= if fits { it.bytes } else { 0 };
+        let fits = space.used_with(it.root, it.bytes) <= free_bytes && roots.insert(it.root);
+        if fits {
+            space.add(it.root, it.bytes);
+        }
         fits
     };
     offers.filter(fits).collect()
@@ -74,7 +117,12 @@ mod tests {
             is_available,
             is_complete: held.contains(&(it, bytes)),
         });
-        plan(100, &Vec::from_iter(offers), &held.iter().map(|&(it, bytes)| (root(it), bytes)).collect())
+        plan(
+            100,
+            &Vec::from_iter(offers),
+            &held.iter().map(|&(it, bytes)| (root(it), bytes)).collect(),
+            &SharedFiles::new(),
+        )
     }
 
     #[test]

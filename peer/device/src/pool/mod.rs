@@ -29,7 +29,7 @@
 //! | `followed` | the offers whose changes go out unasked |
 //! | `uploads`, `transfer_settings` | who fetches from this device; rate limits and accepted devices |
 //! | `accepting` | which offers of accepted devices to download |
-//! | `mirror`, `mirror_plan` | downloads all offers within a disk limit, to serve them |
+//! | `mirror`, `mirror_plan`, `mirror_pass` | downloads all offers within a disk limit, to serve them |
 //! | `board`, `board_watchers`, `svg` | the board: requests, long polling, export |
 
 mod accepting;
@@ -55,6 +55,7 @@ mod live;
 mod machine;
 mod map;
 mod mirror;
+mod mirror_pass;
 mod mirror_plan;
 mod moderation;
 mod naming;
@@ -94,6 +95,8 @@ pub use downloads::Downloads;
 pub use environment::Environment;
 #[doc(hidden)]
 pub use events::approximate_duration;
+#[doc(hidden)]
+pub use mirror_pass::MirrorPass;
 pub use offer_versions::EarlierDownload;
 pub use open::{CloseReason, OpenOptions, OpenPool, Work};
 pub use paths::LinkPath;

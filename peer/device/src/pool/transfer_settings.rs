@@ -115,6 +115,20 @@ impl OpenPool {
         }
     }
 
+    /// Reports the files of each subfolder that are also in another, by number and size.
+    #[doc(hidden)]
+    pub fn set_mirror_shared_files(&mut self, files: BTreeMap<Root, Vec<(u64, u64)>>) {
+        if let Some(mirror) = &mut self.mirror {
+            mirror.shared = files;
+        }
+    }
+
+    /// Returns whether the mirror needs an update although no offer is new.
+    #[doc(hidden)]
+    pub fn is_mirror_due(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| mirror.is_due(self.machine.time(), self.peer()))
+    }
+
     /// Returns the manifests of the mirror's copies. The driver stores them, since a copy can outlast its record.
     #[doc(hidden)]
     pub fn mirror_manifests(&self) -> Option<&BTreeMap<Root, Arc<Manifest>>> {

@@ -251,3 +251,42 @@ async fn mirror_serves_its_intact_files_and_replaces_a_damaged_one() {
     wait_for_mirrored(&bob, 1).await;
     assert_eq!(list_files(&mirror.folder.join(&id)), ["d/a=1", "d/b=2"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_stores_and_counts_a_file_once_and_a_restored_copy_is_the_users_own() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = open_pair(&hub).await;
+    let Ok(Reply::Mirror(mirror)) = bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await else {
+        panic!()
+    };
+    let (video, mut ids) = ("wave".repeat(150_000), Vec::new());
+    for (count, path) in (1..).zip(["one/video", "two/video", "three/video"]) {
+        ids.push(send_text_file(&ann, path, &video).await);
+        wait_for_mirrored(&bob, count).await;
+    }
+    bob.download(&ids[2], &bob.folder().join("in")).await.unwrap();
+    bob.close().await;
+    bob.reopen(&hub).await;
+    wait_for_mirrored(&bob, 3).await;
+    let last = mirror.folder.join(&ids[2]).join("three/video");
+    assert_eq!(std::os::unix::fs::MetadataExt::nlink(&last.metadata().unwrap()), 3);
+    ann.expect(&["withdraw", &ids[0]], 0, &[]).await;
+    wait_until(async || bob.run(&["trash", "restore", "1", "--to", "back"]).await.0 == 0).await;
+    fs::write(bob.folder().join("back/one/video"), "cut").unwrap();
+    assert!(fs::read_to_string(last).unwrap() == video);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_fetches_only_what_a_version_changes() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 24) }).await.unwrap();
+    let log = "tide".repeat(250_000);
+    write_files(ann.folder(), &[("d/video", &"wave".repeat(250_000))]);
+    send_text_file(&ann, "d/log", &log).await;
+    wait_for_mirrored(&bob, 1).await;
+    let new = send_text_file(&ann, "d/log", &format!("{log}!")).await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains(&format!("{new:.12}  finished"))).await;
+    let upload = ann.uploads().await.into_iter().find(|it| it.offer == new).unwrap();
+    assert!(upload.receivers[0].sent_bytes < 100_000);
+}

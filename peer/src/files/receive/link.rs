@@ -1,0 +1,34 @@
+//! Stores equal files once, as hard links. That suits only files that nobody edits.
+
+use std::path::Path;
+
+use cap_std::ambient_authority;
+use cap_std::fs::Dir;
+use rockpool_os::folder::file_number;
+
+use super::{Download, IfMissing};
+use crate::files::hash::hash_open_file;
+use crate::files::walk::open_regular;
+use crate::files::{PARTIAL_FILE_PREFIX, PARTIAL_FILE_SUFFIX};
+
+impl Download {
+    /// Finishes an item as a link to `held`, if that has its content and the file system has links. Whatever had its name goes.
+    pub(crate) fn link_to(&self, position: u32, held: &Path) -> Option<()> {
+        let (item, (size_bytes, root)) = (self.manifest.items().get(position as usize)?, self.manifest.file(position)?);
+        let (from, held_name) = (Dir::open_ambient_dir(held.parent()?, ambient_authority()).ok()?, held.file_name()?);
+        let (parent, name) =
+            (self.open_parent_folder(item, IfMissing::Make).ok()??, self.layout.local_name(&item.path));
+        if file_number(&parent, name.as_ref()).ok() == Some(file_number(&from, held_name.as_ref()).ok()?) {
+            return self.is_finished(position).then_some(());
+        }
+        let file = open_regular(held).ok().filter(|file| file.metadata().is_ok_and(|it| it.len() == size_bytes))?;
+        let outboard = hash_open_file(&file, size_bytes, |_| true).ok()?.filter(|it| it.root() == root)?;
+        // Not the item's `.part` file, into which a download would write after a crash.
+        let link = format!("{PARTIAL_FILE_PREFIX}{}-link{PARTIAL_FILE_SUFFIX}", self.tag);
+        let _ = parent.remove_file(&link);
+        from.hard_link(held_name, &parent, &link).ok()?;
+        parent.rename(&link, &parent, name).inspect_err(|_| drop(parent.remove_file(&link))).ok()?;
+        self.set_finished(position, item, name, Some(outboard));
+        Some(())
+    }
+}
