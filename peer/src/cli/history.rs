@@ -8,7 +8,7 @@ use super::daemon_commands::unexpected_reply_error;
 use super::stored_pools::MessageSource;
 use super::{Context, offer_history, print};
 use crate::api::queries::{Answer, Query, TimelineItem, TimelineStart};
-use crate::api::{ApiError, MessageView, Reply, Request};
+use crate::api::{ApiError, MessageView, PastOffer, Reply, Request};
 
 #[derive(Args, Debug)]
 pub(super) struct HistoryArgs {
@@ -110,11 +110,17 @@ async fn read_newest(
         super::saved::merge_into_history(context, &open, &mut messages).await?;
         messages.drain(..messages.len().saturating_sub(args.limit));
     }
-    let mut offers = if args.offers || !context.json { source.past_offers(&[], None).await? } else { Vec::new() };
+    let offers = if args.offers || !context.json { read_offers(source, args.limit).await? } else { Vec::new() };
+    Ok(offer_history::merge(messages, offers, args.limit))
+}
+
+/// Returns at least the newest `limit` offers, oldest first.
+pub(super) async fn read_offers(source: &mut MessageSource, limit: usize) -> Result<Vec<PastOffer>, ApiError> {
+    let mut offers = source.past_offers(&[], None).await?;
     // One reply holds only the newest few hundred.
-    while let Some(oldest) = offers.first().filter(|_| offers.len() < args.limit)
+    while let Some(oldest) = offers.first().filter(|_| offers.len() < limit)
         && let start = TimelineStart::Before(oldest.offer.marks.message.clone())
-        && let query = (Query::Timeline { start, limit: args.limit - offers.len(), only_offers: true })
+        && let query = (Query::Timeline { start, limit: limit - offers.len(), only_offers: true })
         && let Ok(Answer::Timeline(older)) = source.query(&query).await
         && !older.is_empty()
     {
@@ -123,5 +129,5 @@ async fn read_newest(
             older.into_iter().filter_map(|it| if let TimelineItem::Offer(it) = it { Some(it) } else { None }),
         );
     }
-    Ok(offer_history::merge(messages, offers, args.limit))
+    Ok(offers)
 }

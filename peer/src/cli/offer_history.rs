@@ -8,19 +8,24 @@ use crate::api::queries::TimelineItem;
 use crate::api::{MessageView, PastOffer};
 
 pub(super) fn format(item: &TimelineItem, format_message: fn(&MessageView) -> String) -> String {
-    let PastOffer { offer, open, replaced_by, .. } = match item {
-        TimelineItem::Message(message) => return format_message(message),
-        TimelineItem::Offer(past) => past,
-    };
+    match item {
+        TimelineItem::Message(message) => format_message(message),
+        TimelineItem::Offer(past) => wrap_to_terminal(format_offer(past, print::format_local_time(past.at_ms))),
+    }
+}
+
+pub(super) fn format_offer(PastOffer { offer, open, replaced_by, .. }: &PastOffer, time: String) -> String {
     let state = match replaced_by {
         Some(new) => format!(" (replaced by {new:.12})"),
         None if *open => String::new(),
         None => " (withdrawn)".into(),
     };
     let to = offer.whispered_to.as_ref().map(|to| format!(" (whispered to {})", print::sanitize_line(to)));
-    wrap_to_terminal(format!(
-        "{}{} * offer {:.12}{state}{} <{}> {}, {}{}",
-        print::format_local_time(offer.at_ms),
+    // A caption's line has the id for replies and reactions.
+    let lacks_id = offer.marks.caption.is_empty() && !offer.marks.short_id.is_empty();
+    let id = if lacks_id { format!(", message {}", offer.marks.short_id) } else { String::new() };
+    format!(
+        "{time}{} * offer {:.12}{state}{} <{}> {}, {}{id}{}",
         offer
             .marks
             .delivery
@@ -33,7 +38,7 @@ pub(super) fn format(item: &TimelineItem, format_message: fn(&MessageView) -> St
         print::sanitize_line(&offer.name),
         print::format_size(offer.bytes, offer.files),
         print::format_offer_metadata(&offer.marks),
-    ))
+    )
 }
 
 /// Interleaves two lists in the pool's order or else by time, keeping the order of each, and returns the last `limit` lines.

@@ -110,8 +110,11 @@ pub(super) fn format_unmatched_mentions(message: &MessageView) -> Option<String>
 
 /// Formats a message for export, with the full date in UTC.
 pub(super) fn message_with_date(message: &MessageView) -> String {
-    let at = i64::try_from(message.at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    format!("{:.0} {}", at.unwrap_or_default(), message_without_time(message))
+    format!("{} {}", format_utc_time(message.at_ms), message_without_time(message))
+}
+
+pub(super) fn format_utc_time(at_ms: u64) -> String {
+    format!("{:.0}", i64::try_from(at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default())
 }
 
 /// Formats a message without its time. Labels precede the author, and reactions are indented less than text lines, so

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::daemon_commands::unexpected_reply_error;
+use super::history::read_offers;
 use super::stored_pools::MessageSource;
 use super::{Context, paths, print};
+use crate::api::queries::TimelineItem;
 use crate::api::{ApiError, ErrorCode, MessageView, Reply, Search};
 
 #[derive(Args, Debug)]
@@ -44,6 +46,9 @@ pub(super) struct ExportArgs {
     /// Include whispers
     #[arg(long)]
     whispers: bool,
+    /// Include file offers with --json too; the text always has their names and captions
+    #[arg(long)]
+    offers: bool,
     /// Read this pool from the disk, by its name or id; needs no cluster, login or membership [default: the open pool]
     #[arg(long, value_name = "NAME")]
     pool: Option<String>,
@@ -74,8 +79,12 @@ async fn find_messages(
 pub(super) async fn search(context: &Context, args: SearchArgs) -> Result<(), ApiError> {
     let SearchArgs { words, from, mentions, offers, limit, pool } = args;
     let mut source = MessageSource::open(&context.home, pool.as_deref()).await?;
-    let wants_offers = !mentions && (offers || !context.json);
-    let offers = if wants_offers { source.past_offers(&words, from.as_deref()).await? } else { Vec::new() };
+    let mut offers = match offers || !context.json {
+        true if words.is_empty() && from.is_none() => read_offers(&mut source, usize::MAX).await?,
+        true => source.past_offers(&words, from.as_deref()).await?,
+        false => Vec::new(),
+    };
+    offers.retain(|past| !mentions || past.offer.marks.mentions_me);
     let found = find_messages(&mut source, Search { words, from, mentions, before: None }, limit).await?;
     drop(source);
     context.print(&super::offer_history::merge(found, offers, limit), |found| match found.as_slice() {
@@ -87,12 +96,19 @@ pub(super) async fn search(context: &Context, args: SearchArgs) -> Result<(), Ap
 
 pub(super) async fn export_history(context: &Context, args: ExportArgs) -> Result<(), ApiError> {
     let mut source = MessageSource::open(&context.home, args.pool.as_deref()).await?;
-    let mut messages = find_messages(&mut source, Search::default(), usize::MAX).await?;
+    let messages = find_messages(&mut source, Search::default(), usize::MAX).await?;
+    let offers = if args.offers || !context.json { read_offers(&mut source, usize::MAX).await? } else { Vec::new() };
     drop(source);
-    messages.retain(|message| args.whispers || message.marks.whispered_to.is_none());
-    let lines = messages
-        .iter()
-        .map(|message| if context.json { print::to_escaped_json(message) } else { print::message_with_date(message) });
+    let mut messages = super::offer_history::merge(messages, offers, usize::MAX);
+    messages.retain(|item| match item {
+        TimelineItem::Message(message) => args.whispers || message.marks.whispered_to.is_none(),
+        TimelineItem::Offer(past) => args.whispers || past.offer.whispered_to.is_none(),
+    });
+    let lines = messages.iter().map(|item| match item {
+        _ if context.json => print::to_escaped_json(item),
+        TimelineItem::Message(message) => print::message_with_date(message),
+        TimelineItem::Offer(past) => super::offer_history::format_offer(past, print::format_utc_time(past.at_ms)),
+    });
     let Some(file) = args.file.filter(|file| file.as_os_str() != "-") else {
         lines.for_each(|line| say!("{}", if context.json { line } else { super::line_wrap::wrap_to_terminal(line) }));
         return Ok(());

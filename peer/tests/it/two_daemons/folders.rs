@@ -185,3 +185,18 @@ async fn folder_that_cannot_make_room_for_a_file_stays_whole() {
     bob.expect(&["trash", "restore", "1"], 0, &[]).await;
     assert_eq!(list_files(&to.join("f (1)")), ["z=3"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_pipe_leaves_no_copy_in_an_open_pool() {
+    let hub = Hub::start().await;
+    let ann = TestDevice::open(&hub, "ann").await;
+    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_rockpool"));
+    command.env("ROCKPOOL_HOME", ann.home.root()).args(["send", "-"]).kill_on_drop(true);
+    let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
+    // More than a pipe holds, so the copy has begun.
+    child.stdin.as_mut().unwrap().write_all(&vec![7; 2 << 20]).await.unwrap();
+    let spools = ann.home.spools_path(&hub::POOL.to_string());
+    assert_eq!(count_dir_entries(&spools), 1);
+    child.kill().await.unwrap();
+    wait_until(async || count_dir_entries(&spools) == 0).await;
+}

@@ -191,6 +191,7 @@ async fn file_that_returns_replaces_its_unedited_backup() {
     change(&mut ann, &hub, &[("camera/1", "new"), ("camera/2", "again")]).await;
     wait_until(async || has_arrived("2 (1)").await && !to.join("1 (1)").exists()).await;
     assert_eq!(list_files(&to), ["1=new", "2=edit", "2 (1)=again", "3=three"]);
+    wait_until(async || bob.run(&["trash", "show", "1"]).await.1.contains("camera/1")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
