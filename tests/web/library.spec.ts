@@ -5,7 +5,7 @@ import { join } from "node:path";
 import type { Page } from "@playwright/test";
 import { draw } from "./pictures";
 import { agree, button, press, visitAsGuest } from "./steps";
-import { Profile, digest, generate, guestLink, save, serve } from "./tabs";
+import { Profile, digest, generate, guestLink, save, serve, share } from "./tabs";
 import { expect, inspect, section, test } from "./world";
 
 const card = (page: Page, name: string) => page.getByRole("group", { name, exact: true });
@@ -16,19 +16,21 @@ test("media arrives unasked, opens without its sender, and a last copy goes only
   const page = await world.visit(await guestLink(world, ann));
   await visitAsGuest(page, "Gus");
   const anns = await world.pageOf(ann);
-  const photos = ["bay.jpg", "shore.jpg"].map((name) => join(ann.folder, name));
+  const photos = ["bay.jpg", "shore.jpg", "t1.jpg", "t2.jpg", "t3.jpg"].map((name) => join(ann.folder, name));
   for (const photo of photos) writeFileSync(photo, await draw(anns, "image/jpeg", 1200, 900));
   await anns.getByLabel("Share files").setInputFiles(photos);
   await press(anns.getByRole("dialog"), "Share");
   await ann.run("send", join(import.meta.dirname, "tone.ogg"));
   await expect.poll(() => ann.run("offers")).toMatchObject([{ seeders: 2 }, { seeders: 2 }]);
-  await expect(page.getByRole("button", { name: /^Save (2 items|tone.ogg)/ })).toHaveCount(2);
+  await expect(page.getByRole("button", { name: /^Save (5 items|tone.ogg)/ })).toHaveCount(2);
   await anns.close();
   await ann.run("close");
 
   await page.reload();
   await press(page, "Enlarge bay.jpg");
   await expect(page.getByRole("dialog").getByRole("img")).toHaveJSProperty("naturalWidth", 1200);
+  await page.keyboard.press("ArrowLeft");
+  await expect(page.getByRole("dialog", { name: "t3.jpg" }).getByRole("img")).toHaveJSProperty("naturalWidth", 1200);
   await page.keyboard.press("Escape");
   await section(page, "Files");
   await page.getByText("Pictures and sound:").click();
@@ -90,4 +92,27 @@ test("a large photo goes out at screen size, unless its sender wants the origina
     await expect(page.getByRole("dialog").getByRole("img")).toHaveJSProperty("naturalWidth", width);
     await page.keyboard.press("Escape");
   }
+});
+
+test("a tab keeps more than 64 fetched items, and warns before it closes with a file that nobody has", async ({
+  world,
+}) => {
+  test.slow();
+  await serve(world);
+  const [ann] = await world.pool("ann");
+  const page = await world.visit(await guestLink(world, ann));
+  await visitAsGuest(page, "Gus");
+  for (let number = 0; number < 66; number++) {
+    writeFileSync(join(ann.folder, `${number}.mp3`), `${number}`);
+    await ann.run("send", join(ann.folder, `${number}.mp3`));
+  }
+  await expect.poll(() => ann.run("offers"), { timeout: 120_000 }).toMatchObject(Array(66).fill({ seeders: 2 }));
+
+  const warns = () => page.evaluate(() => !dispatchEvent(new Event("beforeunload", { cancelable: true })));
+  writeFileSync(join(world.folder, "map.txt"), "north");
+  await share(page, join(world.folder, "map.txt"), ann);
+  await expect(page.getByRole("img", { name: /^Delivered/ })).toBeVisible();
+  expect(await warns()).toBe(true);
+  await ann.run("get", "map.txt", "--to", ann.folder);
+  await expect.poll(warns).toBe(false);
 });

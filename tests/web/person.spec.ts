@@ -2,7 +2,7 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { askToLink, isIn } from "./steps";
+import { agree, askToLink, isIn } from "./steps";
 import { serve } from "./tabs";
 import { expect, inspect, message, say, test } from "./world";
 
@@ -40,7 +40,7 @@ test("a new phone has the old one's whispers, files, blocks and read position, a
   await ann.run("say", "and more");
   await bob.daemon!.says(/and more/);
   const desk = await world.pageOf(bob);
-  await expect(desk.getByRole("main")).toContainText(/with plesure.*New.*and more/s);
+  await expect(desk.getByRole("main")).toContainText(/with plesure.*New.*for all.*and more/s);
   await desk.close();
 
   await bob.run("device", "revoke", old.device, "--yes");
@@ -52,6 +52,16 @@ test("a new phone has the old one's whispers, files, blocks and read position, a
   await page.getByRole("textbox").last().fill("with pleasure");
   await page.keyboard.press("Enter");
   await ann.daemon!.says(/with pleasure/);
+  await say(page, "from the phone");
+  const avatar = (words: string) => message(page, words).locator(".ui-avatar");
+  await expect(avatar("from the phone")).toHaveAttribute(
+    "style",
+    (await avatar("with pleasure").getAttribute("style"))!,
+  );
+  await message(page, "with pleasure").press("Enter");
+  await page.getByRole("menuitem", { name: "Delete", exact: true }).click();
+  await agree(page, "Delete");
+  await ann.daemon!.says(/"event":"retracted"/);
 });
 
 test("an attachment has a mark, is found and edited like a message, and a date leads to it", async ({ world }) => {
@@ -72,7 +82,44 @@ test("an attachment has a mark, is found and edited like a message, and a date l
   await bobs.getByLabel("Mentions me").check();
   await expect(bobs.getByText("1 result")).toBeVisible();
   await inspect(bobs, "search");
+  await bobs.getByRole("button", { name: "Show in the conversation" }).click();
+  await expect(bobs.getByRole("group", { name: /^Shared by/ })).toBeFocused();
   await bobs.getByLabel("Date").fill("2020-01-01");
   await bobs.getByRole("button", { name: "Go to date" }).click();
   await expect(bobs.getByRole("group", { name: /^Shared by/ })).toBeFocused();
+  writeFileSync(join(world.folder, "map.txt"), "north");
+  await ann.run("send", join(world.folder, "map.txt"));
+  await ann.run("say", "and this");
+  await expect(bobs.getByRole("button", { name: "2 new messages" })).toBeVisible();
+});
+
+test("a file that somebody sends again leaves the first message in place", async ({ world }) => {
+  const [ann, bob, cy] = await world.pool("ann", "bob", "cy");
+  const [page, map] = [await world.pageOf(cy), join(world.folder, "map.txt")];
+  writeFileSync(map, "north");
+  await ann.run("send", map, "--caption", "the way there");
+  await expect(page.getByText("the way there")).toBeVisible();
+  await bob.run("send", map, "--caption", "and back");
+  const cards = page.getByRole("group", { name: "map.txt", exact: true });
+  await expect(cards).toHaveText([/the way there/, /and back/]);
+  await page.reload();
+  await expect(cards).toHaveText([/the way there/, /and back/]);
+});
+
+test("a new phone counts as new only what the old one has not read", async ({ world }) => {
+  const url = await serve(world);
+  const [ann, bob] = await world.pool("ann", "bob");
+  await ann.run("say", "seen before");
+  const [anns, desk] = [await world.pageOf(ann), await world.pageOf(bob)];
+  await expect(anns.getByRole("img", { name: "Read by bob" })).toBeVisible();
+  await desk.close();
+  await ann.run("say", "still unseen");
+  const page = await world.visit(url);
+  await page.evaluate(() => {
+    Object.defineProperties(document, { hidden: { value: true }, visibilityState: { value: "hidden" } });
+    document.dispatchEvent(new Event("visibilitychange"));
+  });
+  await bob.run("device", "confirm", "--yes", await askToLink(page));
+  await expect(page.getByRole("main")).toContainText(/seen before.*New messages.*still unseen/s);
+  await expect(page).not.toHaveTitle(/\(2\)/);
 });

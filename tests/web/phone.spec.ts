@@ -278,6 +278,12 @@ test("mentions, whispers and pushes notify, as plain text @full-chromium", async
   await setFocus(page, true);
   await expect.poll(shown).toEqual([]);
   await badge(0);
+  await setFocus(page, false);
+  writeFileSync(join(ann.folder, "pier.txt"), "planks");
+  await ann.run("send", join(ann.folder, "pier.txt"), "--caption", "@bob the pier");
+  await expect.poll(shown).toEqual([["Ann mentioned you in reef", "@bob the pier"]]);
+  await setFocus(page, true);
+  await expect.poll(shown).toEqual([]);
 
   await more(page, "Preferences");
   await page.getByLabel("Notify me of").selectOption("Every message");

@@ -26,7 +26,7 @@ export function Devices() {
   }
   async function revoke(own: OwnDevice) {
     const question = t(
-      "Revoke “{name}”? It is cut off at once and erases its keys. If it was lost or stolen, change your password too.",
+      "Revoke “{name}”? It is cut off at once and erases its keys. Files that only it has can no longer be fetched. If it was lost or stolen, change your password too.",
       { name: own.name },
     );
     if (!(await confirm(question, t("Revoke")))) return;

@@ -25,7 +25,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
   const [contents, setContents] = createSignal<ContentsView>();
   const [looking, setLooking] = createSignal<AbortController>();
   const [asked, setAsked] = createSignal(false);
-  const offer = () => transfers.offer(props.offer.id) ?? props.offer;
+  const offer = () => transfers.current(props.offer);
   const name = () => plain(offer().name);
   const hasPictures = () => offer().thumbnails > 0 || isPicture(offer());
   const download = () => transfers.download(offer().id);
@@ -38,7 +38,8 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
     (hasPictures() || (offer().files === 1 && !!playableType(offer().name)));
   const showsAll = () => isMedia() && offer().files === (offer().thumbnails || 1);
   const isAway = () => transfers.isOutOfReach(offer());
-  const canGet = () => !(offer().this_device && transfers.isHere(offer())) && !download() && !isGone();
+  const canGet = () =>
+    !(transfers.offer(offer().id)?.this_device && transfers.isHere(offer())) && !download() && !isGone();
   const canGetMore = () => !isGone() && download()?.state === "finished" && download()!.total_bytes < offer().bytes;
   // A download that was asked for begins even if its card scrolls away.
   onCleanup(() => asked() || looking()?.abort());
@@ -71,11 +72,16 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
     );
     const question =
       fetchers.length > 0
-        ? t("Stop sharing {name}? Those who have downloaded it keep it. That cuts off {names}.", {
+        ? t(
+            "Stop sharing {name}? Its caption and previews go. Those who have downloaded it keep it. That cuts off {names}.",
+            {
+              name: name(),
+              names: list(fetchers),
+            },
+          )
+        : t("Stop sharing {name}? Its caption and previews go. Those who have downloaded it keep it.", {
             name: name(),
-            names: list(fetchers),
-          })
-        : t("Stop sharing {name}? Those who have downloaded it keep it.", { name: name() });
+          });
     if (await confirm(question, t("Stop sharing"))) transfers.withdraw(id);
   }
 

@@ -26,11 +26,15 @@ type OfferHistory = {
   reachBack(at_ms: number): boolean;
   /** Every offer, except those that a newer version has replaced. */
   all: Accessor<OfferView[]>;
+  /** The open offers, oldest first. Unlike the device's list, this has each of those with equal content. */
+  open: Accessor<OfferView[]>;
+  invalidate(): void;
 };
 
 export function createOfferHistory(): OfferHistory {
   const [{ device }, pool] = [useApp(), usePool()];
   const [all, setAll] = createSignal<OfferView[]>([], unlessSame);
+  const [open, setOpen] = createSignal<OfferView[]>([], unlessSame);
   let past: PastOffer[] = [];
   let [wantedMs, isWhole] = [Infinity, true];
   const lacksOlder = (): boolean => !isWhole && past[0].at_ms > wantedMs;
@@ -65,6 +69,7 @@ export function createOfferHistory(): OfferHistory {
         past = [...older.flatMap((it) => ("offer" in it ? [it] : [])), ...past];
         isWhole = !older.length;
       }
+      setOpen(past.filter((it) => it.open).map((it) => it.offer));
       setAll(past.filter((it) => !it.replaced_by).map((it) => it.offer));
     },
     isStale,
@@ -81,5 +86,7 @@ export function createOfferHistory(): OfferHistory {
       return lacksOlder();
     },
     all,
+    open,
+    invalidate: () => (readAt = -Infinity),
   };
 }

@@ -18,6 +18,9 @@ export type Selection = { only: string[]; replace: boolean };
 
 export const isUnderWay = ({ state }: ListedDownload) => state === "running" || state === "waiting";
 
+/** Sending the same files to the same people again replaces their card. */
+const cardKey = (offer: OfferView): string => `${offer.id} ${offer.device_id} ${offer.whispered_to ?? ""}`;
+
 /** Runs `load` one at a time; all who ask meanwhile share the next run. */
 function coalesced(load: () => Promise<void>) {
   let last = Promise.resolve();
@@ -37,10 +40,17 @@ export function createTransfers() {
   const isPreview = (download?: ListedDownload) => download?.to === home().previews_folder;
   const newestFirst = createMemo(() => Object.values(fetched).sort((one, other) => other.began_ms - one.began_ms));
   const history = createOfferHistory();
-  // One card for each content: its open offer, or else the newest that has ended.
+  // Content that no open offer has keeps one card.
   const cards = createMemo(() => {
-    const all = [...history.all()].reverse().concat(Object.values(offers));
-    return [...new Map(all.map((it) => [it.id, it])).values()];
+    const ended = [...history.all()].reverse().filter((it) => !offers[it.id]);
+    const current = history
+      .open()
+      .filter((it) => offers[it.id])
+      .concat(Object.values(offers));
+    return [
+      ...new Map(ended.map((it) => [it.id, it])).values(),
+      ...new Map(current.map((it) => [cardKey(it), it])).values(),
+    ];
   });
   let open = true;
 
@@ -72,7 +82,11 @@ export function createTransfers() {
   }
   const change = <T>(work: Promise<T>) => attempt(work).finally(refresh);
 
-  pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
+  pool.on("offer", (offer) => {
+    if (offers[offer.id] && cardKey(offers[offer.id]) !== cardKey(offer)) history.invalidate();
+    else setOffers(offer.id, { ...offer });
+    void refresh();
+  });
   for (const name of ["withdrawn", "retracted", "linked", "unlinked", "left", "skipped", "retention"] as const)
     pool.on(name, refresh);
   pool.on("reacted", ({ message }) => cards().some((it) => it.message === message.id) && refresh());
@@ -107,6 +121,11 @@ export function createTransfers() {
     /** Makes the cards go back as far as the messages that are shown. */
     reachBack: (at_ms: number): void => void (history.reachBack(at_ms) && refresh()),
     offer: (id: string): OfferView | undefined => offers[id],
+    /** Returns a card's offer as it is now. The device lists one offer for each content, which may be somebody else's. */
+    current(card: OfferView): OfferView {
+      const listed = offers[card.id] ?? card;
+      return cardKey(listed) === cardKey(card) ? listed : { ...card, seeders: listed.seeders };
+    },
     /** What somebody has asked for. */
     downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),
     download: (id: string) => (isPreview(fetched[id]) ? undefined : fetched[id]),
@@ -124,7 +143,8 @@ export function createTransfers() {
       newestFirst().some((it) => it.name === offer.name && it.offer !== offer.id && it.to === home().downloads_folder),
     isComplete,
     /** Returns whether this device has the files. It may have lost those that it sent. */
-    isHere: (offer: OfferView): boolean => isComplete(offer.id) || (offer.this_device && !paused().has(offer.id)),
+    isHere: (offer: OfferView): boolean =>
+      isComplete(offer.id) || ((offers[offer.id] ?? offer).this_device && !paused().has(offer.id)),
     /** A sender who is here may yet be linked to, unless it is linked and has said that it lacks the files. */
     isOutOfReach: (offer: OfferView): boolean =>
       !offer.seeders && (offer.this_device || !isOffererHere(offer) || pool.status().linked.includes(offer.device_id)),

@@ -119,8 +119,14 @@ export function Search() {
       <p class="muted small" role="status">
         {summary()}
       </p>
-      <Show when={words().length > 0 || mentions()}>
-        <FoundOffers words={words()} from={from() || undefined} mentions={mentions()} onCount={setOfferCount} />
+      <Show when={isAsked()}>
+        <FoundOffers
+          words={words()}
+          from={from() || undefined}
+          mentions={mentions()}
+          onCount={setOfferCount}
+          onShow={jumpTo}
+        />
       </Show>
       <ul class="plain">
         <For each={results().slice(0, wanted())}>

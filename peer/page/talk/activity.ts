@@ -1,6 +1,6 @@
 // Delivery marks and typing indicators as they arrive, and the user's own reading and typing as it is reported.
 
-import { type Accessor, createEffect, createSignal, onCleanup } from "solid-js";
+import { type Accessor, createEffect, createMemo, createSignal, onCleanup } from "solid-js";
 import type { DeviceView, Event } from "../api";
 import { useApp } from "../context";
 import { useTransfers } from "../files/transfers";
@@ -52,10 +52,24 @@ export function createActivity(
   onCleanup(() => life.abort());
   quietly(device.ask("activity", {}, { signal: life.signal, onEvent }));
 
-  // A tab is the device itself. The page of a native device can close while its pool stays open.
-  addEventListener("beforeunload", (leaving) => home().tab && undelivered.value() && leaving.preventDefault(), {
-    signal: life.signal,
+  // Earlier offers do not count, since nothing records who has fetched them.
+  const [openedMs, passedOn] = [Date.now(), new Set<string>()];
+  const hasUnsentFiles = createMemo(() => {
+    const sent = transfers.offers().filter((it) => it.this_device && it.at_ms >= openedMs);
+    for (const { id, mailbox_files, seeders } of sent) {
+      const isFetched = seeders > 1 || transfers.upload(id)?.receivers.some((it) => it.state === "done");
+      if (isFetched || mailbox_files === "held") passedOn.add(id);
+    }
+    return sent.some((it) => it.mailbox_files === "uploading" || !passedOn.has(it.id));
   });
+  // A tab is the device itself. The page of a native device can close while its pool stays open.
+  addEventListener(
+    "beforeunload",
+    (leaving) => home().tab && (undelivered.value() || hasUnsentFiles()) && leaving.preventDefault(),
+    {
+      signal: life.signal,
+    },
+  );
 
   createEffect(() => {
     // A message that arrives late is read too, although the newest stays the same.

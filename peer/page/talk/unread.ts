@@ -4,6 +4,7 @@ import { createEffect, createSignal, on } from "solid-js";
 import type { MessageView, OfferView } from "../api";
 import { useApp, usePool } from "../context";
 import { useTransfers } from "../files/transfers";
+import { setReadBeforeLinkingMs } from "../shell/unread";
 import { t, tn } from "../i18n";
 import { PAGE_MESSAGES_MAX, SPOKEN_LIFE_MS, SPOKEN_MESSAGES_MAX } from "./limits";
 import type { People } from "./people";
@@ -61,7 +62,7 @@ export function createUnread(people: People, watching: () => boolean, partner?: 
     const read = await device.ask("read_position", { with: partner }).catch(() => null);
     if (!read || read.at_ms <= (last()?.at_ms ?? 0)) return;
     setLast(read);
-    if (isNewDevice) readElsewhereMs ||= read.at_ms;
+    if (isNewDevice) setReadBeforeLinkingMs((readElsewhereMs ||= read.at_ms));
     setFirst(setCounted(after(read, counted())).at(0)?.id);
   }
 
@@ -82,7 +83,7 @@ export function createUnread(people: People, watching: () => boolean, partner?: 
         .ask("timeline", { start, limit: PAGE_MESSAGES_MAX, only_offers: true })
         .catch(() => []);
       if (later.length) await transfers.refresh();
-      // Offers of the same content share a card.
+      // A repeated offer has one card.
       const ids = new Set(later.map((it) => "offer" in it && it.offer.message));
       const offers = placesOf(transfers.cards().filter((it) => ids.has(it.message))).sort((a, b) => a.at_ms - b.at_ms);
       const messages = ofOthers(after(read, newest));
