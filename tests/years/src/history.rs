@@ -48,6 +48,8 @@ pub(crate) enum Files {
     DropDownload,
     Accept,
     Mirror,
+    Caption,
+    Rot,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,6 +73,9 @@ pub(crate) enum Life {
     Suspend,
     Mailbox,
     MailboxFiles,
+    MailboxQuota,
+    AskForFiles,
+    LongHistory,
     Relay,
     Retention,
 }
@@ -99,6 +104,8 @@ const ACTS: &[(Act, usize)] = &[
     (Act::Files(Files::DropDownload), 1),
     (Act::Files(Files::Accept), 5),
     (Act::Files(Files::Mirror), 4),
+    (Act::Files(Files::Caption), 2),
+    (Act::Files(Files::Rot), 2),
     (Act::Life(Life::Visit), 6),
     (Act::Life(Life::Gather), 2),
     (Act::Life(Life::Close), 3),
@@ -118,6 +125,9 @@ const ACTS: &[(Act, usize)] = &[
     (Act::Life(Life::Suspend), 1),
     (Act::Life(Life::Mailbox), 2),
     (Act::Life(Life::MailboxFiles), 3),
+    (Act::Life(Life::MailboxQuota), 1),
+    (Act::Life(Life::AskForFiles), 1),
+    (Act::Life(Life::LongHistory), 1),
     (Act::Life(Life::Relay), 1),
     (Act::Life(Life::Retention), 1),
 ];
@@ -131,9 +141,9 @@ const THEMES: [&str; 9] = [
     "ReplaceDevice Outage DaysPass Say BackUp",
     "DeleteAccount Suspend Outage DaysPass Say",
     "Leave Rejoin WrongClock Say",
-    "MailboxFiles Send SendWhisper Get Accept Close ReplaceDevice",
+    "MailboxFiles AskForFiles Send SendWhisper Get Accept Close ReplaceDevice",
     "Resend Accept Replace",
-    "Resend Mirror Block",
+    "Resend Mirror Block Rot",
     "Send Resend Accept Mirror BackUp Restore LoseStore",
     "Mailbox Say Close BackUp Restore LoseStore Outage",
 ];

@@ -1,4 +1,4 @@
-//! Years of a pool: people, devices and accidents drawn from a seed, and checked against five rules.
+//! Years of a pool: people, devices and accidents drawn from a seed, and checked against seven rules.
 //!
 //! A `history` is played (`play`) in a `world`, which is `simulated` or made of real `processes`. The `model` records what
 //! people did, and the `rules` compare it with what devices show. See `docs/internals/years.md`.

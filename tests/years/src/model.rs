@@ -18,6 +18,8 @@ pub(crate) struct Model {
     pub(crate) writers: Vec<Device>,
     pub(crate) has_had_retention: bool,
     pub(crate) has_mailbox: bool,
+    /// The mailbox may have damaged the files of the posts before this one, and nobody may have noticed.
+    pub(crate) first_undamaged_post: usize,
 }
 
 #[derive(Default)]

@@ -259,7 +259,10 @@ impl Model {
                             .offers()
                             .all(|(at, it, other)| at == number || it.to.is_none() || other.tree != files.tree) =>
                     {
-                        sight.offers.iter().any(|it| Some(&it.id) == files.id.as_ref()).to_string()
+                        let offer = sight.offers.iter().find(|it| Some(&it.id) == files.id.as_ref());
+                        // The list has one row for equal offers, and prefers the device's own.
+                        let is_unique = self.offers().all(|(at, _, other)| at == number || other.tree != files.tree);
+                        format!("{:?}", offer.map(|it| is_unique.then_some((&it.marks.caption, &it.marks.reactions))))
                     }
                     _ => "nothing".into(),
                 };

@@ -62,12 +62,20 @@ pub(crate) enum Change {
     Suspend(Person, bool),
 }
 
-/// A fault of one device. A full disk lasts until the pool is closed.
+/// A fault of one device, or of the cluster. A full disk lasts until the pool is closed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
-    Clock { ahead_ms: i64 },
+    Clock {
+        ahead_ms: i64,
+    },
     FullHome,
     FullDownloads,
+    /// From their next opening on, all devices treat a few dozen entries as a long history.
+    LowThresholds,
+    /// The most bytes of parcels that the cluster holds.
+    MailboxQuota(u64),
+    /// Every part that the cluster holds now is damaged.
+    DamagedParts,
 }
 
 pub(crate) trait World {

@@ -1,12 +1,10 @@
 //! The acts on files. Each device sends a file `scan` and a folder `camera`, so that paths and names meet often.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use rockpool_device::api::queries::MailboxFiles;
-use rockpool_device::api::{DownloadState, ListedDownload, OfferView, Reply};
+use rockpool_device::api::{ListedDownload, OfferView, Reply};
 use serde_json::json;
 
 use super::{MOMENT, Play, WHILE, pick};
@@ -31,6 +29,8 @@ impl Play<'_> {
                 let received = ["got", "inbox"].into_iter().flat_map(|it| disk::read(&folder, it).into_keys());
                 return pick(received, choice).map_or(Ok(()), |path| self.write(device, &path));
             }
+            Files::Caption => return self.amend_offer(device, choice),
+            Files::Rot => return self.rot_mirror(device, choice),
             Files::Withdraw => return self.withdraw(device, choice),
             Files::Get | Files::Replace => return self.get(device, act == Files::Replace, choice),
             Files::DropDownload => return self.drop_download(device, choice),
@@ -143,8 +143,29 @@ impl Play<'_> {
         Ok(())
     }
 
-    fn pick_offer(&self, device: Device, choice: usize, wanted: impl Fn(&OfferView) -> bool) -> Option<OfferView> {
+    pub(super) fn pick_offer(
+        &self,
+        device: Device,
+        choice: usize,
+        wanted: impl Fn(&OfferView) -> bool,
+    ) -> Option<OfferView> {
         pick(self.sights[&device].offers.iter().filter(|it| wanted(it)).cloned(), choice % 3)
+    }
+
+    /// Edits the caption of an offer of one's own, or reacts to another.
+    fn amend_offer(&mut self, device: Device, choice: usize) -> Result<()> {
+        let Some(offer) = self.pick_offer(device, choice, |_| true) else { return Ok(()) };
+        let equal = self.model.offers().filter(|(.., it)| it.id.as_ref().is_none_or(|id| *id == offer.id));
+        for number in Vec::from_iter(equal.map(|(number, ..)| number)) {
+            self.model.posts[number].touched_by.insert(device);
+        }
+        let request = match offer.from.author == NAMES[self.model.devices[device].person] {
+            true => {
+                json!({ "kind": "edit", "message": offer.marks.message, "text": format!("edit {}", self.trace.steps) })
+            }
+            false => json!({ "kind": "react", "message": offer.marks.message, "sign": "ok" }),
+        };
+        self.ask(device, request).map(drop)
     }
 
     fn withdraw(&mut self, device: Device, choice: usize) -> Result<()> {
@@ -207,74 +228,6 @@ impl Play<'_> {
             .files
             .retain(|path, held| !deleted.contains_key(path) && deleted.values().all(|it| it != held));
         Ok(())
-    }
-
-    /// Sends files while nobody else is online. Another device then comes alone, and must get all that it shows as held.
-    pub(super) fn mail_files(&mut self, sender: Device, choice: usize) -> Result<()> {
-        self.close_all()?;
-        if self.open(sender, false)? {
-            self.use_files(sender, if choice.is_multiple_of(2) { Files::Resend } else { Files::SendWhisper }, choice)?;
-            self.world.wait(MOMENT * 4)?;
-            self.close(sender, false)?;
-        }
-        let others = (0..self.model.devices.len()).filter(|it| *it != sender && !self.model.is_out(*it));
-        let Some(reader) = pick(others, choice / 2) else { return Ok(()) };
-        self.open(reader, false)?;
-        self.world.wait(MOMENT * 4)?;
-        if self.look(reader)? { self.check_attachments(reader) } else { Ok(()) }
-    }
-
-    /// Checks rule 7 for each offer that a device lacks, once the downloads rest.
-    pub(super) fn check_attachments(&mut self, device: Device) -> Result<()> {
-        let downloads = self.downloads(device)?;
-        for offer in self.sights[&device].offers.clone() {
-            let Some((.., files)) = self.model.offers().find(|(.., it)| it.id.as_ref() == Some(&offer.id)) else {
-                continue;
-            };
-            let (tree, to) = (files.tree.clone(), self.folder(device).join("last").join(&offer.id));
-            if offer.from.this_device || downloads.iter().any(|it| it.offer == offer.id) {
-                continue;
-            }
-            let wanted = self.reachable_contents(&offer, &tree)?;
-            if wanted.is_empty() {
-                continue;
-            }
-            self.ask(device, json!({ "kind": "get", "offer": offer.id, "to": to }))?;
-            self.eventually(10, |play| {
-                play.look(device)?;
-                let is_open = play.sights[&device].offers.iter().any(|it| it.id == offer.id);
-                let here = BTreeSet::from_iter(disk::read(&to, "").into_values());
-                ensure!(
-                    !is_open || wanted.is_subset(&here),
-                    "rule 7: d{device} has {here:?} of {wanted:?} in {:.4}",
-                    offer.id
-                );
-                Ok(())
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Returns the files of an offer that its sender still has, or all if the mailbox or an earlier check has them.
-    fn reachable_contents(&mut self, offer: &OfferView, tree: &disk::Tree) -> Result<BTreeSet<disk::Content>> {
-        let is_held = offer.marks.mailbox_files == Some(MailboxFiles::Held);
-        let mut contents = BTreeSet::from_iter(tree.values().copied().filter(|_| is_held));
-        for device in Vec::from_iter(self.sights.keys().copied()) {
-            let (holder, out) = (&self.model.devices[device], disk::read(&self.folder(device).join("out"), ""));
-            if holder.id == offer.from.device_id && !holder.was_rolled_back {
-                contents.extend(tree.iter().filter(|(path, it)| out.get(*path) == Some(it)).map(|(_, it)| *it));
-            }
-            let has_all = |it: &ListedDownload| {
-                (it.offer == offer.id && it.state == DownloadState::Finished && offer.whispered_to.is_none())
-                    && disk::read(&it.to, "") == *tree
-            };
-            // Equal files that were whispered are served only to their readers.
-            let is_public = self.model.offers().all(|(_, post, it)| it.tree != *tree || post.to.is_none());
-            if is_public && self.downloads(device)?.iter().any(|it| has_all(it) && it.to.ends_with(&offer.id)) {
-                contents.extend(tree.values());
-            }
-        }
-        Ok(contents)
     }
 
     pub(super) fn downloads(&mut self, device: Device) -> Result<Vec<ListedDownload>> {

@@ -65,6 +65,20 @@ impl Play<'_> {
                     self.mail_files(device, choice)?;
                 }
             }
+            Life::MailboxQuota => _ = self.world.inject(device, Fault::MailboxQuota([0, 20_000, 400_000][choice % 3])),
+            Life::AskForFiles => {
+                self.close_all()?;
+                if self.change(Change::MailboxFiles { by: owner, on: true })? {
+                    self.model.has_mailbox = true;
+                    self.ask_for_files(device, choice)?;
+                }
+            }
+            Life::LongHistory => {
+                self.close(device, false)?;
+                if self.world.inject(device, Fault::LowThresholds) && self.open(device, is_hurried)? {
+                    (0..choice % 20).try_for_each(|_| self.talk(device, Talk::Say, 0))?;
+                }
+            }
             Life::Relay => _ = self.change(Change::Relay { by: owner, on: choice < 60 })?,
             Life::Retention => {
                 self.model.has_had_retention |= self.change(Change::Retention { by: owner, on: choice < 90 })?

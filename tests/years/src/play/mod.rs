@@ -1,5 +1,6 @@
 //! Plays a history in a world, and checks the rules after each step.
 
+mod attachments;
 mod files;
 mod life;
 mod talk;

@@ -42,7 +42,7 @@ pub(super) struct Cluster {
     pub(super) commits: Vec<Commit>,
     group_info: Bytes,
     mailbox: MailboxRows,
-    parcels: ParcelStore,
+    pub(super) parcels: ParcelStore,
     retention: Option<meta::Retention>,
     devices: BTreeMap<Device, Registered>,
     deleted_ms: BTreeMap<Person, u64>,
@@ -336,7 +336,7 @@ impl Cluster {
             now_ms,
             arrival_ms: now_ms,
             keep_ms,
-            account_room: u64::MAX,
+            account_room: self.parcels.room(),
             cluster_room: u64::MAX,
         };
         self.parcels.answer(&rules, caller, call)

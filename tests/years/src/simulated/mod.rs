@@ -49,6 +49,7 @@ pub(crate) struct Simulated<'a> {
     due: BTreeSet<Device>,
     clocks_ahead_ms: BTreeMap<Device, Arc<AtomicI64>>,
     openings: usize,
+    has_low_thresholds: bool,
 }
 
 impl Simulated<'_> {
@@ -69,6 +70,7 @@ impl Simulated<'_> {
             due,
             clocks_ahead_ms,
             openings: 0,
+            has_low_thresholds: false,
         })
     }
 
@@ -156,6 +158,9 @@ impl World for Simulated<'_> {
             }
             (Fault::FullHome, Some(daemon)) => daemon.is_home_disk_full = true,
             (Fault::FullDownloads, Some(daemon)) => daemon.is_download_disk_full = true,
+            (Fault::LowThresholds, _) => self.has_low_thresholds = true,
+            (Fault::MailboxQuota(bytes), _) => self.cluster.lock().parcels.quota_bytes = Some(bytes),
+            (Fault::DamagedParts, _) => self.cluster.lock().parcels.damage_parts(),
             (_, None) => return false,
         }
         true
@@ -167,7 +172,11 @@ impl World for Simulated<'_> {
         self.openings += 1;
         let environment = Environment { wall_clock, seed: self.keys.secret("opening", self.openings) };
         let (home, cluster) = (HomeFolder::open(Some(&self.home(device)))?, Cluster::connect(&self.cluster, device));
-        self.daemons.insert(device, SteppedDaemon::open(home, self.keys.pool(), environment, cluster)?);
+        let mut daemon = SteppedDaemon::open(home, self.keys.pool(), environment, cluster)?;
+        if self.has_low_thresholds {
+            daemon.pool().lower_thresholds();
+        }
+        self.daemons.insert(device, daemon);
         self.due.insert(device);
         Ok(())
     }

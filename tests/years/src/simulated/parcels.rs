@@ -16,9 +16,19 @@ pub(super) struct ParcelStore {
     pub(super) records: Parcels,
     parts: BTreeMap<(Bytes, u32), Bytes>,
     calls: u64,
+    pub(super) quota_bytes: Option<u64>,
 }
 
 impl ParcelStore {
+    pub(super) fn room(&self) -> u64 {
+        let used = self.records.values().flat_map(|it| &it.content).map(|it| it.bytes).sum();
+        self.quota_bytes.unwrap_or(u64::MAX).saturating_sub(used)
+    }
+
+    pub(super) fn damage_parts(&mut self) {
+        self.parts.values_mut().for_each(|part| part.truncate(part.len() / 2));
+    }
+
     pub(super) fn answer(
         &mut self,
         rules: &ParcelRules<'_>,

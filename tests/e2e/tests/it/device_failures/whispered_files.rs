@@ -41,3 +41,20 @@ fn following_is_refused_where_a_whisper_is_arriving() -> Result<()> {
     fixture.bob.must(&["close"])?;
     get.finish().map(drop)
 }
+
+#[test]
+fn a_file_of_another_pool_is_fetched_like_any_other() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (root, bob) = (fixture.folder.path(), &fixture.bob);
+    files::generate(&root.join("plan"), 9_000, 9_000)?;
+    bob.must(&["pool", "create", "work"])?;
+    let mut work = bob.open("work")?;
+    bob.must(&["send", path_as_utf8(&root.join("plan"))?])?;
+    bob.must(&["close"])?;
+    work.process.wait(DEADLINE)?;
+    let (_at_ann, mut at_bob) = fixture.open_and_link()?;
+    let id = fixture.offer_generated_file("guess", 9_000, &mut at_bob)?;
+    assert_eq!(bob.must(&["get", &id, "--to", path_as_utf8(&root.join("in"))?])?["received_bytes"], 9_000);
+    assert_eq!(files::hash(&root.join("in/guess"))?, files::hash(&root.join("plan"))?);
+    Ok(())
+}

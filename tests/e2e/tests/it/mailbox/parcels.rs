@@ -193,3 +193,14 @@ fn sender_fills_a_restored_cluster_again_and_hears_of_files_that_it_has_lost() -
     })?;
     fixture.alone(bob, || names[..2].iter().try_for_each(|name| fixture.fetch(bob, name).map(drop)))
 }
+
+#[test]
+fn files_wait_in_the_store_that_the_operator_names() -> Result<()> {
+    let store = tempfile::tempdir()?;
+    let fixture = Fixture::with_files(&["--mailbox-files-store", arg(store.path())])?;
+    let ([ann, bob, _], scan) = (&fixture.people, fixture.file("scan.bin", 50_000)?);
+    fixture.alone(ann, || fixture.mail(ann, &["send"], "scan.bin", "held"))?;
+    assert!(!files::fingerprints(store.path())?.is_empty());
+    assert_eq!(files::hash(&fixture.alone(bob, || fixture.fetch(bob, "scan.bin"))?)?, files::hash(&scan)?);
+    Ok(())
+}
