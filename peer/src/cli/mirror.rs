@@ -54,8 +54,9 @@ pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiEr
     let Some(home) = super::mirror_devices::find_or_link(&context.home, &args).await? else {
         return configure(context, args).await;
     };
-    let (session, path, is_ending) = (home.must_session()?, print::format_path(home.root()), args.off);
+    let (session, path, is_ending) = (home.must_session(), print::format_path(home.root()), args.off);
     configure(&Context { home, json: context.json }, args).await?;
+    let Ok(session) = session else { return Ok(()) };
     let name = print::sanitize_line(&session.device_name);
     match is_ending {
         _ if context.json => {}

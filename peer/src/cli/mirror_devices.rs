@@ -10,20 +10,21 @@ use super::mirror::MirrorArgs;
 use super::print;
 use crate::api::{ApiError, ErrorCode};
 use crate::client::cluster_of;
-use crate::home::{HomeFolder, LoginSession};
+use crate::home::HomeFolder;
 
 const FOLDER: &str = "devices";
 
-fn logged_in(main: &HomeFolder) -> Vec<(HomeFolder, LoginSession)> {
+fn homes(main: &HomeFolder) -> Vec<HomeFolder> {
     let entries = main.root().join(FOLDER).read_dir().into_iter().flatten().flatten();
-    let homes = entries.filter_map(|entry| HomeFolder::open(Some(&entry.path())).ok());
-    homes.filter_map(|home| home.session().ok()?.map(|session| (home, session))).collect()
+    entries.filter_map(|entry| HomeFolder::open(Some(&entry.path())).ok()).collect()
 }
 
 /// Names the further devices, of one pool or of all, after a command that has ended something for this device alone.
 pub(super) fn warn_of_remaining(main: &HomeFolder, pool: Option<PoolId>) {
-    for (home, session) in logged_in(main) {
-        if pool.is_none_or(|pool| home.root().ends_with(pool.to_string())) {
+    for home in homes(main) {
+        if let Ok(Some(session)) = home.session()
+            && pool.is_none_or(|pool| home.root().ends_with(pool.to_string()))
+        {
             let (name, path) = (print::sanitize_line(&session.device_name), print::format_path(home.root()));
             note!(
                 "Warning: your device {name} keeps its own login, keys and history. Do the same there, with --home {path}"
@@ -41,7 +42,7 @@ pub(super) async fn find_or_link(main: &HomeFolder, args: &MirrorArgs) -> Result
     let cluster = cluster_of(main)?;
     let Ok(pool) = find_pool(&cluster, &args.pool).await else {
         // The files outlast the membership.
-        for (home, _) in logged_in(main) {
+        for home in homes(main) {
             if super::stored_pools::find_stored(&home, &args.pool).await.is_ok() {
                 return Ok(Some(home));
             }

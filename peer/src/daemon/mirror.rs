@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rockpool_device::pool::transfers::parse_root;
+use rockpool_os::name::canonicalize;
+use rockpool_peer_core::downloads::DownloadRecord;
 use rockpool_peer_core::{Manifest, Root};
 
 use super::LoopEvent;
@@ -28,6 +30,18 @@ fn manifest_files(folder: &Path) -> impl Iterator<Item = (Root, PathBuf)> + use<
     paths
         .filter(|path| path.extension().is_some_and(|it| it == MANIFEST_EXTENSION))
         .filter_map(|path| Some((root_of(&path.with_extension(""))?, path)))
+}
+
+/// Points a mirror's record at this home's folder. After a restore or a copy, the files that it names are another home's.
+pub(super) fn move_into_this_home(mirror: &Path, record: &mut DownloadRecord) {
+    let Some((parent, name)) = record.destination.folder.parent().zip(record.destination.folder.file_name()) else {
+        return;
+    };
+    let is_alias = || canonicalize(mirror).is_ok_and(|own| canonicalize(parent).is_ok_and(|it| it == own));
+    if parent != mirror && parent.iter().rev().take(2).eq(mirror.iter().rev().take(2)) && !is_alias() {
+        record.destination.folder = mirror.join(name);
+        record.placement.locations.clear();
+    }
 }
 
 impl PoolDaemon {
@@ -122,7 +136,7 @@ impl PoolDaemon {
     fn remove_unused_mirror_folders(&mut self) {
         let folder = self.home.mirror_path(&self.pool.to_string());
         let mut kept = BTreeSet::new();
-        for entry in fs::read_dir(&folder).into_iter().flatten().flatten() {
+        for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let root = root_of(&entry.path());
             if root.is_some_and(|root| !self.downloads.uses_mirror_folder(&self.open, root)) {
                 let offer = root.and_then(|root| {
@@ -141,8 +155,10 @@ impl PoolDaemon {
                 kept.extend(root);
             }
         }
-        let sources = self.mirrored_sources();
-        if let Some(shared) = self.storage.mirror_links.update(&folder, &kept, &sources) {
+        let sources = self.mirrored_sources().into_iter().collect();
+        if let Some(shared) =
+            self.open.mirror_manifests().and_then(|it| self.storage.mirror_links.update(&kept, &sources, it))
+        {
             self.open.set_mirror_shared_files(shared);
         }
         self.open.set_mirror_folders(kept);

@@ -1,63 +1,54 @@
 //! Finds the files that several of a mirror's copies share as hard links.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use rockpool_peer_core::Root;
+use rockpool_peer_core::{Manifest, Root};
 
-use crate::files::{FileStamp, Source, list_files};
+use crate::files::Source;
 
-/// Files by their numbers and sizes.
-type Files = Vec<(u64, u64)>;
+/// For each copy, its shared files by number and size.
+type SharedFiles = BTreeMap<Root, Vec<(u64, u64)>>;
 
-/// The files of each subfolder, and the source that has listed them, if any.
+/// The copies as of the last search, each with its source if it had one.
 #[derive(Default)]
-pub(super) struct MirrorLinks(BTreeMap<Root, (Weak<Source>, Files)>);
+pub(super) struct MirrorLinks(Vec<(Root, Weak<Source>)>);
 
 impl MirrorLinks {
-    /// Returns each copy's shared files, if they may have changed. A subfolder without a source is read once.
+    /// Returns the shared files, if they may have changed. A copy without a source, such as a damaged one, shares all that
+    /// it can: its repair links those files.
     pub(super) fn update(
         &mut self,
-        mirror: &Path,
         on_disk: &BTreeSet<Root>,
-        sources: &[(Root, Arc<Source>)],
-    ) -> Option<BTreeMap<Root, Files>> {
-        let mut has_changed = self.0.extract_if(.., |root, _| !on_disk.contains(root)).count() > 0;
-        for (root, source) in sources.iter().filter(|(root, _)| on_disk.contains(root)) {
-            if self.0.get(root).is_none_or(|(known, _)| known.as_ptr() != Arc::as_ptr(source)) {
-                self.0.insert(
-                    *root,
-                    (Arc::downgrade(source), numbered(source.files.iter().flatten().map(|it| it.stamp))),
-                );
-                has_changed = true;
+        sources: &BTreeMap<Root, Arc<Source>>,
+        manifests: &BTreeMap<Root, Arc<Manifest>>,
+    ) -> Option<SharedFiles> {
+        let known = on_disk.iter().filter(|root| sources.contains_key(root) || manifests.contains_key(root));
+        let copies =
+            Vec::from_iter(known.map(|root| (*root, sources.get(root).map(Arc::downgrade).unwrap_or_default())));
+        if copies.iter().map(|it| (it.0, it.1.as_ptr())).eq(self.0.iter().map(|it| (it.0, it.1.as_ptr()))) {
+            return None;
+        }
+        self.0 = copies;
+        let mut files = Vec::new();
+        for (root, _) in &self.0 {
+            if let Some(source) = sources.get(root) {
+                // Some file systems have no inode numbers.
+                let numbered = source.files.iter().flatten().filter(|it| it.stamp.inode != 0);
+                files.extend(numbered.map(|it| ((it.stamp.size_bytes, it.root), Some(it.stamp.inode), root)));
+            } else {
+                let contents = (0..manifests[root].items().len() as u32).filter_map(|at| manifests[root].file(at));
+                files.extend(contents.map(|content| (content, None, root)));
             }
         }
-        for root in on_disk {
-            self.0.entry(*root).or_insert_with(|| {
-                has_changed = true;
-                let folder = mirror.join(root.to_string());
-                let found =
-                    list_files(&folder).into_iter().flatten().flat_map(|(path, _)| folder.join(path).metadata());
-                (Weak::new(), numbered(found.map(|it| FileStamp::of(&it))))
-            });
+        files.sort_unstable();
+        let groups = files.chunk_by(|one, next| one.0 == next.0 && (one.1.is_none() || one.1 == next.1));
+        let mut shared = SharedFiles::new();
+        for (number, links) in
+            (0..).zip(groups.filter(|links| links.first().map(|it| it.2) != links.last().map(|it| it.2)))
+        {
+            links.iter().for_each(|((size, _), _, root)| shared.entry(**root).or_default().push((number, *size)));
         }
-        has_changed.then(|| self.shared())
+        Some(shared)
     }
-
-    fn shared(&self) -> BTreeMap<Root, Files> {
-        let mut all =
-            Vec::from_iter(self.0.iter().flat_map(|(root, (_, files))| files.iter().map(move |it| (*it, root))));
-        all.sort_unstable();
-        let mut shared = BTreeMap::<Root, Files>::new();
-        for (file, root) in all.chunk_by(|one, other| one.0 == other.0).filter(|links| links.len() > 1).flatten() {
-            shared.entry(**root).or_default().push(*file);
-        }
-        shared
-    }
-}
-
-/// Some file systems have no numbers.
-fn numbered(stamps: impl Iterator<Item = FileStamp>) -> Files {
-    stamps.filter(|it| it.inode != 0).map(|it| (it.inode, it.size_bytes)).collect()
 }

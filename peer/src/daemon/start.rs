@@ -180,7 +180,9 @@ pub(super) fn load(
             restored.offers.push((id, offer.manifest));
         }
     }
-    let downloads = store.managed_downloads(pool).map_err(store_error)?;
+    let mut downloads = store.managed_downloads(pool).map_err(store_error)?;
+    let mirror = home.mirror_path(&pool.to_string());
+    downloads.iter_mut().for_each(|(_, record)| super::mirror::move_into_this_home(&mirror, record));
     for (root, record) in &downloads {
         // Files of the right size are seeded. If their content has changed, the first read shows that.
         if let Some(manifest) = record.whole_copy()

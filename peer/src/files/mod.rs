@@ -43,7 +43,7 @@ pub use receive::{Download, ItemDiskState};
 pub(crate) use sources::FileCheck;
 pub use sources::{Source, SourceFile, Sources};
 pub use spool::Spool;
-pub(crate) use trash::{Trash, TrashBatch, TrashItem, TrashKind, list_files, remove_tree};
+pub(crate) use trash::{Trash, TrashBatch, TrashItem, TrashKind, remove_tree};
 pub use walk::{FileStamp, Walk, WalkEntry, walk};
 pub(crate) use walk::{open_regular, walk_filtered};
 pub use walk_error::WalkError;

@@ -267,7 +267,7 @@ fn entries(folder: &Path) -> io::Result<Vec<fs::DirEntry>> {
 }
 
 /// Returns the relative paths and the sizes of the files below `root`, in order. Links are not followed.
-pub(crate) fn list_files(root: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
+fn list_files(root: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let (mut files, mut folders) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(folder) = folders.pop() {
         for entry in entries(&root.join(&folder))? {

@@ -80,7 +80,7 @@ impl Mirror {
         (self.on_disk.contains(&root) && !self.unfinished.contains(&root)).then(|| self.folder_of(root))
     }
 
-    /// Compares only `mirror/POOL`, since the home may have been restored or moved elsewhere.
+    /// Compares only `mirror/POOL`, since several paths may lead to the home.
     pub(super) fn contains(&self, record: &DownloadRecord) -> bool {
         record.destination.folder.iter().rev().skip(1).take(2).eq(self.folder.iter().rev().take(2))
     }

@@ -40,7 +40,9 @@ impl Space<'_> {
     }
 
     fn used_with(&self, root: Root, bytes: u64) -> u64 {
-        let counted = self.shared.get(&root).into_iter().flatten().filter(|it| self.counted.contains(it));
+        let mut own = BTreeSet::new();
+        let counted =
+            self.shared.get(&root).into_iter().flatten().filter(|it| self.counted.contains(it) || !own.insert(**it));
         self.used_bytes.saturating_add(bytes.saturating_sub(counted.map(|(_, size)| size).sum()))
     }
 

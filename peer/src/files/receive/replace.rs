@@ -115,7 +115,9 @@ impl Download {
             if let Some(path) = finished.get(&position).filter(|_| !in_use.contains(&proper))
                 && self.root.symlink_metadata(&proper).is_ok_and(|it| it.is_file())
             {
-                self.root.rename(path, &self.root, &proper).map_err(|error| self.io_error(Some(item), error))?;
+                self.repair_in_place(&proper, path)
+                    .or_else(|_| self.root.rename(path, &self.root, &proper))
+                    .map_err(|error| self.io_error(Some(item), error))?;
                 self.set_finished(position, item, self.layout.local_name(&item.path), None);
             }
         }

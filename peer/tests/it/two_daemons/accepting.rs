@@ -266,9 +266,10 @@ async fn mirror_stores_and_counts_a_file_once_and_a_restored_copy_is_the_users_o
     }
     bob.download(&ids[2], &bob.folder().join("in")).await.unwrap();
     bob.close().await;
+    let last = mirror.folder.join(&ids[2]).join("three/video");
+    fs::write(&last, "damaged").unwrap();
     bob.reopen(&hub).await;
     wait_for_mirrored(&bob, 3).await;
-    let last = mirror.folder.join(&ids[2]).join("three/video");
     assert_eq!(std::os::unix::fs::MetadataExt::nlink(&last.metadata().unwrap()), 3);
     ann.expect(&["withdraw", &ids[0]], 0, &[]).await;
     wait_until(async || bob.run(&["trash", "restore", "1", "--to", "back"]).await.0 == 0).await;

@@ -144,25 +144,6 @@ async fn mirror_finds_and_repairs_rot_that_nobody_has_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whispered_file_counts_as_available_only_while_its_sender_has_it() {
-    let hub = Hub::start().await;
-    let (mut ann, bob) = open_pair(&hub).await;
-    let is_held_by = async |count| bob.offers().await.iter().any(|it| it.whispered_to.is_some() && it.seeders == count);
-    write_files(ann.folder(), &[("photo", "tide")]);
-    ann.expect(&["withdraw", &ann.send_to(&bob, &["photo"]).await], 0, &[]).await;
-    ann.expect(&["whisper", "bob", "--file", "photo"], 0, &[]).await;
-    wait_until(async || is_held_by(1).await).await;
-    ann.close().await;
-    fs::remove_file(ann.folder().join("photo")).unwrap();
-    ann.reopen(&hub).await;
-    ann.wait_for_links(1).await;
-    bob.wait_for_links(1).await;
-    wait_until(async || is_held_by(0).await).await;
-    write_files(ann.folder(), &[("photo", "tide")]);
-    wait_until(async || is_held_by(1).await).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn holders_are_counted_and_deleting_the_last_copy_says_so() {
     let hub = Hub::start().await;
     let (mut ann, bob) = open_pair(&hub).await;
@@ -174,18 +155,4 @@ async fn holders_are_counted_and_deleting_the_last_copy_says_so() {
     assert!(!warns().await);
     ann.close().await;
     wait_until(warns).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn attachments_are_exported_and_found_by_their_mentions() {
-    let hub = Hub::start().await;
-    let (ann, bob) = open_pair(&hub).await;
-    write_files(ann.folder(), &[("photo", "sea"), ("letter", "dear")]);
-    ann.expect(&["whisper", "bob", "--file", "letter"], 0, &[]).await;
-    ann.send_to(&bob, &["photo", "--caption", "@bob the pier"]).await;
-    for command in [&["export"][..], &["export", "--json", "--offers"], &["search", "--mentions"]] {
-        assert!(!bob.expect(command, 0, &["photo", "the pier"]).await.contains("letter"));
-    }
-    bob.expect(&["export", "--whispers"], 0, &["letter", ", message "]).await;
-    assert_eq!(bob.expect(&["export", "--json"], 0, &[]).await, "");
 }

@@ -43,5 +43,41 @@ fn a_pool_is_mirrored_by_its_own_device_while_another_is_open() -> Result<()> {
     assert!(further.0.must(&["mirror", "crew"])?["disk_bytes"].is_null());
     laptop.must(&["device", "revoke", "server"])?;
     assert_ne!(further.0.run(&["whoami"])?.code, Some(0));
+    wait_until("the closing", DEADLINE, || further.0.must(&["status"]).is_err().then_some(()))?;
+    wait_until("the closing", DEADLINE, || server.must(&["status"]).is_err().then_some(()))?;
+    server.must(&["mirror", "crew", "--off"])?;
+    Ok(())
+}
+
+#[test]
+fn a_restored_mirror_fills_its_own_folder_and_leaves_the_old_homes_alone() -> Result<()> {
+    let (folder, password) = (tempfile::tempdir()?, "correct horse battery staple");
+    let (cluster, path) = (Cluster::start(folder.path(), 1)?, |name| folder.path().join(name).display().to_string());
+    let (server, laptop) = (
+        Device::new(folder.path(), "server", &cluster.address()?)?,
+        Device::new(folder.path(), "laptop", &cluster.address()?)?,
+    );
+    server.sign_up("ann", "Ann", password)?;
+    laptop.link(&server)?;
+    server.must(&["pool", "create", "reef"])?;
+    let (mut open, _at_laptop) = (server.open("reef")?, laptop.open("reef")?);
+    server.must(&["mirror", "reef", "--disk", "1MB"])?;
+    std::fs::write(path("photo"), "tide")?;
+    let offer = laptop.must(&["send", &path("photo")])?;
+    let copy_at = |device: &Device| {
+        wait_until("the copy", DEADLINE, || {
+            let mirror = device.must(&["mirror", "reef"]).ok().filter(|it| it["offers"] == 1)?;
+            Some(std::path::PathBuf::from_iter([mirror["folder"].as_str()?, offer["id"].as_str()?, "photo"]))
+        })
+    };
+    let (old, restored) = (copy_at(&server)?, Device::unconfigured(folder.path(), "restored"));
+    open.process.terminate(DEADLINE)?;
+    server.must_with(&["backup", &path("backup"), "--passphrase-file", "-"], password)?;
+    restored.must_with(&["restore", &path("backup"), "--passphrase-file", "-"], password)?;
+    let (_open, new) = (restored.open("reef")?, copy_at(&restored)?);
+    assert!(new.is_file() && new != old);
+    restored.must(&["mirror", "reef", "--off"])?;
+    wait_until("the deletion", DEADLINE, || (!new.exists()).then_some(()))?;
+    assert!(old.is_file());
     Ok(())
 }

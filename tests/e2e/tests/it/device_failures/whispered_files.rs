@@ -58,3 +58,41 @@ fn a_file_of_another_pool_is_fetched_like_any_other() -> Result<()> {
     assert_eq!(files::hash(&root.join("in/guess"))?, files::hash(&root.join("plan"))?);
     Ok(())
 }
+
+#[test]
+fn a_whispered_file_counts_as_available_only_while_its_sender_has_it() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_open, photo) = (fixture.open_and_link()?, fixture.folder.path().join("photo"));
+    let wait_for_holders = |count: u64| {
+        let is_shown = || (fixture.bob.must(&["offers"]).ok()?[0]["seeders"] == count).then_some(());
+        rockpool_e2e::wait_until(&format!("{count} holders"), DEADLINE, is_shown)
+    };
+    std::fs::write(&photo, "tide")?;
+    fixture.ann.must(&[WHISPER, &[path_as_utf8(&photo)?]].concat())?;
+    wait_for_holders(1)?;
+    std::fs::remove_file(&photo)?;
+    wait_for_holders(0)?;
+    std::fs::write(&photo, "tide")?;
+    wait_for_holders(1)
+}
+
+#[test]
+fn exports_and_searches_list_attachments_and_whispered_ones_on_request() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let ((_at_ann, mut at_bob), root) = (fixture.open_and_link()?, fixture.folder.path());
+    for (command, name) in [(WHISPER, "letter"), (&["send", "--caption", "@bob the pier"], "photo")] {
+        std::fs::write(root.join(name), name)?;
+        fixture.ann.must(&[command, &[path_as_utf8(&root.join(name))?]].concat())?;
+    }
+    at_bob.wait_for("the offer", DEADLINE, |event| event["name"] == "photo")?;
+    for (command, expected) in [
+        (&["export"][..], [false, false]),
+        (&["export", "--offers"], [true, false]),
+        (&["export", "--offers", "--whispers"], [true, true]),
+        (&["search", "--offers", "--mentions"], [true, false]),
+    ] {
+        let printed = fixture.bob.run(command)?.stdout;
+        assert_eq!(["the pier", "letter"].map(|it| printed.contains(it)), expected, "{command:?}");
+    }
+    Ok(())
+}
