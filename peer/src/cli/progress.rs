@@ -67,6 +67,7 @@ impl Progress {
         }
         let note = match waiting {
             Some(reason) => format!("waiting: {}", print::sanitize_line(reason)),
+            None if *seeders == 0 => String::new(),
             None if *total_files > 1 => format!("{done_files}/{total_files} files, from {seeders}"),
             None => format!("from {seeders}"),
         };

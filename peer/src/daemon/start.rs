@@ -100,6 +100,7 @@ pub(super) fn open(
         loop_events,
     };
     daemon.record_opening();
+    daemon.open.end_copied_followings(home_stamp(&daemon.home));
     daemon.open.enable_range_jobs();
     if let Err(error) = daemon.open.enable_mirror(daemon.home.mirror_path(&pool.to_string())) {
         daemon.open.warn(format!("the pool's files are not mirrored: {error}"));
@@ -121,6 +122,15 @@ pub(super) fn open(
         daemon.store_warning(daemon.open.now_ms(), &daemon.pool_name, text);
     }
     Ok(daemon)
+}
+
+/// Returns what a copy of the home does not share with it. Inode numbers would not do: some change at every boot.
+fn home_stamp(home: &HomeFolder) -> String {
+    let created = home.root().metadata().and_then(|it| it.created()).ok();
+    match created.and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok()) {
+        Some(since_1970) => since_1970.as_nanos().to_string(),
+        None => home.root().display().to_string(),
+    }
 }
 
 /// Takes the home folder's lock. Retries, because a process that waits for a daemon to exit also takes the lock
@@ -169,10 +179,17 @@ pub(super) fn load(
 
     let mut restored = RestoredState { view, members, ..RestoredState::default() };
     let (mut own_offers, mut served, mut incomplete) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let spools = home.spools_path(&pool.to_string());
     for (counter, record) in store.offers(pool).map_err(store_error)? {
         let id = EntryId { device: keys.device_id(), counter };
         // An offer is restored whatever became of its files. The first check pauses or replaces it.
-        if let Some(offer) = offers::restore_offer(&record.manifest, &record.sources) {
+        if let Some(mut offer) = offers::restore_offer(&record.manifest, &record.sources) {
+            offer
+                .source
+                .files
+                .iter_mut()
+                .flatten()
+                .for_each(|file| crate::files::Spool::relocate(&spools, &mut file.path));
             let own = OwnOffer::new(offer.manifest.clone(), offer.source);
             sources.share(own.root, own.source.clone());
             served.push((own.root, own.source.clone()));

@@ -45,6 +45,13 @@ impl Spool {
         Ok(Spool { folder: rockpool_os::folder::open_in_use(&path)?, path, kept: false })
     }
 
+    /// Points the path of a spooled file at this home's copy of it, if the home has been moved or copied.
+    pub(crate) fn relocate(spools: &Path, file: &mut PathBuf) {
+        if let Some(own) = path_within(spools, file).map(|it| spools.join(it)).filter(|it| it != file && it.is_file()) {
+            *file = own;
+        }
+    }
+
     /// Creates a folder in the spool. Its parent must exist.
     pub fn folder(&self, names: &[String]) -> io::Result<()> {
         let path = validate_relative_path(names)?;
@@ -74,8 +81,12 @@ impl Spool {
     /// Removes the folders in `spools` that are unlocked and contain none of the `offered` files.
     pub fn sweep(spools: &Path, offered: &[PathBuf]) {
         let (Ok(all), Ok(entries)) = (rockpool_os::folder::lock(spools), fs::read_dir(spools)) else { return };
-        let in_use = std::collections::HashSet::<&Path>::from_iter(offered.iter().flat_map(|file| file.ancestors()));
-        let is_garbage = |spool: &PathBuf| !in_use.contains(spool.as_path()) && rockpool_os::folder::is_unused(spool);
+        let in_use = std::collections::HashSet::<_>::from_iter(
+            offered.iter().filter_map(|file| path_within(spools, file)?.iter().next()),
+        );
+        let is_garbage = |spool: &PathBuf| {
+            !in_use.contains(spool.file_name().unwrap_or_default()) && rockpool_os::folder::is_unused(spool)
+        };
         let garbage: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(is_garbage).collect();
         drop(all);
         garbage.iter().for_each(|spool| remove_spool(spool));
@@ -88,6 +99,11 @@ impl Drop for Spool {
             remove_spool(&self.path);
         }
     }
+}
+
+/// Returns a file's path below `spools`. Only `spool/POOL` is compared, since the home may have had another path.
+fn path_within<'a>(spools: &Path, file: &'a Path) -> Option<&'a Path> {
+    file.strip_prefix(file.ancestors().find(|it| it.iter().rev().take(2).eq(spools.iter().rev().take(2)))?).ok()
 }
 
 fn remove_spool(spool: &Path) {

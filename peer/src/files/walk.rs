@@ -66,7 +66,7 @@ pub struct Walk {
     home: Option<(u64, u64)>,
 }
 
-const HOME_NOT_OFFERED: &str = "it holds this device's keys and history, and is not offered";
+const HOME_NOT_OFFERED: &str = "it holds a device's keys and history, and is not offered";
 
 /// Opens a regular file for reading. Rejects symbolic links, and does not block on pipes.
 pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
@@ -195,7 +195,10 @@ impl Walk {
     }
 
     fn is_home_folder(&self, path: &Path, metadata: &Metadata) -> bool {
-        self.home.is_some() && self.home == rockpool_os::folder::identity(path, metadata)
+        // A copy of the home, or another device's, has keys too.
+        let looks_like_one =
+            || metadata.is_dir() && ["device.key", "store.redb"].iter().all(|it| path.join(it).is_file());
+        self.home.is_some() && (self.home == rockpool_os::folder::identity(path, metadata) || looks_like_one())
     }
 
     fn push_file(&mut self, path: PathBuf, name: Vec<FileName>, metadata: &Metadata) -> Result<(), WalkError> {
@@ -277,7 +280,7 @@ mod tests {
         assert_eq!(names(&found), ["me", "me/a.txt"]);
         assert_eq!(found.warnings.len(), 2, "{:?}", found.warnings);
         let error = walk(std::slice::from_ref(&home), &home, &never).unwrap_err();
-        assert!(error.to_string().contains("this device's keys"), "{error}");
+        assert!(error.to_string().contains("a device's keys"), "{error}");
     }
 
     #[test]

@@ -23,6 +23,8 @@ pub struct Following {
     pub exclude: Vec<String>,
     pub gitignore: bool,
     pub portable: bool,
+    /// What tells the home in which it was given from copies of that; empty if unknown.
+    pub(crate) home_stamp: String,
     /// The membership that it was given in, as `Member::since_change`.
     pub(crate) membership: Option<u64>,
     /// The counters and hashes of the entries that have offered the files, oldest first.

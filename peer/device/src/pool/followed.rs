@@ -20,13 +20,18 @@ const VERSIONS_MAX: usize = 1_000;
 
 pub(super) struct Followed {
     in_pool: Vec<Following>,
+    home_stamp: String,
     /// The requests to follow whose files are being hashed.
     requests: Vec<(RequestHandle, Following)>,
 }
 
 impl Followed {
     pub(super) fn load(home: &Home, pool: PoolId) -> Result<Followed, ApiError> {
-        Ok(Followed { in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(), requests: Vec::new() })
+        Ok(Followed {
+            in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(),
+            home_stamp: String::new(),
+            requests: Vec::new(),
+        })
     }
 
     pub(super) fn hold_request(&mut self, offer: &CaptionedOffer, caller: &Caller) {
@@ -36,6 +41,7 @@ impl Followed {
             exclude: offer.exclude.clone(),
             gitignore: offer.gitignore,
             portable: offer.portable,
+            home_stamp: self.home_stamp.clone(),
             ..Following::default()
         };
         self.requests.push((caller.request_handle(), following));
@@ -70,6 +76,24 @@ fn find_version(peer: &Peer, (counter, hash): &(u64, String)) -> Option<EntryId>
 }
 
 impl OpenPool {
+    /// Ends the following that came with a copy of the home, since the user may have ended it in the original.
+    #[doc(hidden)]
+    pub fn end_copied_followings(&mut self, home_stamp: String) {
+        let mut ended = Vec::new();
+        let changed = self.change_followings(|_, all| {
+            let copied =
+                all.values_mut().flatten().filter(|it| !it.home_stamp.is_empty() && it.home_stamp != home_stamp);
+            ended.extend(copied.flat_map(|it| std::mem::take(&mut it.paths)));
+        });
+        self.followed.home_stamp = home_stamp;
+        if let Err(error) = changed {
+            self.warn(error.message);
+        }
+        for path in ended.iter().map(|it| rockpool_peer_core::names::sanitize_path(it.as_bytes())) {
+            self.warn(format!("your offer of {path} is no longer followed, because this device's home is a copy"));
+        }
+    }
+
     /// Ends all following of these resolved paths, since the caller now means something else by them. Returns the paths
     /// that the user should hear of.
     #[doc(hidden)]

@@ -200,3 +200,26 @@ async fn interrupted_pipe_leaves_no_copy_in_an_open_pool() {
     child.kill().await.unwrap();
     wait_until(async || count_dir_entries(&spools) == 0).await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn copied_home_keeps_what_was_piped_follows_nothing_and_is_never_offered() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = open_pair(&hub).await;
+    run_piped(&ann, &["send", "-", "--name", "sole"], b"only here").await;
+    let (piped, folder) = (ann.offers().await.remove(0).id, ann.folder().to_owned());
+    write_files(&folder, &[("docs/a", "1")]);
+    ann.send_to(&bob, &["docs", "--follow"]).await;
+    ann.close().await;
+    assert!(
+        std::process::Command::new("cp").args(["-a", "home", "copy"]).current_dir(&folder).status().unwrap().success()
+    );
+    fs::rename(folder.join("home"), folder.join("docs/old")).unwrap();
+    ann.home = HomeFolder::open(Some(&folder.join("copy"))).unwrap();
+    ann.reopen(&hub).await;
+    assert!(ann.uploads().await.iter().all(|it| !it.followed));
+    for id in [piped, ann.send_to(&bob, &["docs"]).await] {
+        bob.download(&id, &bob.folder().join("in")).await.unwrap();
+    }
+    assert_eq!(list_files(&bob.folder().join("in")), ["docs/a=1", "sole=only here"]);
+}
