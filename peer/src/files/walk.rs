@@ -196,8 +196,8 @@ impl Walk {
 
     fn is_home_folder(&self, path: &Path, metadata: &Metadata) -> bool {
         // A copy of the home, or another device's, has keys too.
-        let looks_like_one =
-            || metadata.is_dir() && ["device.key", "store.redb"].iter().all(|it| path.join(it).is_file());
+        let has = |name: &str| path.join(name).is_file();
+        let looks_like_one = || metadata.is_dir() && has("device.key") && (has("server.json") || has("store.redb"));
         self.home.is_some() && (self.home == rockpool_os::folder::identity(path, metadata) || looks_like_one())
     }
 
@@ -281,6 +281,10 @@ mod tests {
         assert_eq!(found.warnings.len(), 2, "{:?}", found.warnings);
         let error = walk(std::slice::from_ref(&home), &home, &never).unwrap_err();
         assert!(error.to_string().contains("a device's keys"), "{error}");
+        // Seen from another device, this is a home that has never opened a pool.
+        fs::write(home.join("server.json"), "{}").unwrap();
+        let other = tempfile::tempdir().unwrap();
+        assert_eq!(names(&walk(&[root], other.path(), &never).unwrap()), ["me", "me/a.txt"]);
     }
 
     #[test]
