@@ -1,6 +1,6 @@
 // Copies all that an origin has stored (IndexedDB, the origin private file system, localStorage) to plain JSON, and back.
 
-import type { BrowserContext, Page } from "@playwright/test";
+import { type BrowserContext, type Page, expect } from "@playwright/test";
 
 /** An IndexedDB key or value. Bytes are base64. */
 type Stored = string | number | { bytes: string } | Stored[];
@@ -23,9 +23,17 @@ async function onEmptyPage<T>(context: BrowserContext, origin: string, work: (pa
   const page = await context.newPage();
   await page.route("**/empty", (route) => route.fulfill({ contentType: "text/html", body: "" }));
   await page.goto(new URL("/empty", origin).href);
+  // The app's worker outlives its page by a moment, and no event tells when it has let go.
+  await expect(() => page.evaluate(openEveryFile)).toPass({ timeout: 60_000 });
   const result = await work(page);
   await page.close();
   return result;
+}
+
+/** Runs in the page. Changes nothing, and throws if a file is in use. */
+async function openEveryFile(): Promise<void> {
+  const root = await navigator.storage.getDirectory();
+  for await (const name of root.keys()) await (await (await root.getFileHandle(name)).createWritable()).abort();
 }
 
 /** Runs in the page. Throws on anything that the format cannot hold. */
