@@ -167,6 +167,12 @@ impl<E: Clone + Display> Download<E> {
         match (step, task) {
             (None, _) => true,
             (Some(Step::Pausing(_)), _) | (Some(Step::Completing | Step::SavingCompletion), Task::Stop(_)) => false,
+            // The files already count as here, so a request for another folder must not be refused.
+            (Some(Step::SavingCompletion), Task::Get { destination, .. })
+                if destination.folder != self.record.destination.folder =>
+            {
+                false
+            }
             // An audit of the files on disk may hash for minutes, so requests to stop or join the download do not wait
             // for it.
             (Some(_), Task::Stop(_)) => true,

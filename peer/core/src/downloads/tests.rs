@@ -164,6 +164,17 @@ fn get_is_answered_only_after_files_and_record_are_durable() {
 }
 
 #[test]
+fn get_into_another_folder_waits_while_the_finished_record_is_saved() {
+    let mut script = Script::transferring();
+    script.input(ManagerInput::Files(FileCommand::Complete(TRANSFER)));
+    script.done(Outcome::Completed(Default::default()));
+    assert!(script.get(folder("/other")).is_empty());
+    let next = script.done(Outcome::Done);
+    assert!(next[0] == "1: downloaded" && !next.iter().any(|it| it.starts_with("2:")), "{next:?}");
+    assert_eq!(script.manager.record(root()).unwrap().destination, folder("/other"));
+}
+
+#[test]
 fn download_is_not_finished_if_its_record_cannot_be_saved() {
     let mut script = Script::transferring();
     script.input(ManagerInput::Files(FileCommand::Complete(TRANSFER)));
