@@ -25,6 +25,9 @@ pub(super) fn resolve_motion(peer: &Peer, text: &MotionText) -> Result<Motion, A
     };
     let pin = |id: &str| {
         let entry = super::naming::find_message(peer, id).ok().and_then(|id| peer.log().entry(id));
+        if entry.as_ref().is_some_and(|it| it.kind == Kind::FileOffer && !is_subject(it.kind)) {
+            return Err(ApiError::new(ErrorCode::NotFound, "only a text can be an announcement, and that is an offer"));
+        }
         let pin = entry.filter(|entry| is_subject(entry.kind) && !entry.is_dropped()).map(|entry| entry.pin());
         pin.ok_or_else(|| {
             ApiError::new(ErrorCode::NotFound, "there is no such public message")

@@ -303,8 +303,16 @@ fn current_caption(conversation: Conversation<'_>, entry: &StoredEntry) -> Optio
     conversation.log.offer_as_message(conversation.membership.directory(), entry).map(|message| message.text.text)
 }
 
+/// Returns a message's current text, or an offer's name and caption.
+pub(super) fn text_to_save(conversation: Conversation<'_>, entry: &StoredEntry) -> Option<String> {
+    current_text(conversation, entry).or_else(|| {
+        let (name, caption) = (&conversation.log.offer(entry.id)?.name, current_caption(conversation, entry)?);
+        Some(format!("[{name}] {caption}").trim_end().to_owned())
+    })
+}
+
 /// Returns a message's current text, with edits applied.
-pub(super) fn current_text(conversation: Conversation<'_>, entry: &StoredEntry) -> Option<String> {
+fn current_text(conversation: Conversation<'_>, entry: &StoredEntry) -> Option<String> {
     conversation.log.message(conversation.membership.directory(), entry).map(|message| message.text.text)
 }
 

@@ -20,7 +20,7 @@ use rockpool_proto::limits::DEPOSITS_PER_ACCOUNT_MAX;
 use rockpool_proto::{AccountId, Epoch};
 use rockpool_trust::{Action, Motion, RuleViolation};
 
-use self::inbox::{Inbox, current_text, mentions_of, recipient_name, recorded_id};
+use self::inbox::{Inbox, mentions_of, recipient_name, recorded_id, text_to_save};
 use self::lost_retractions::LostRetractions;
 use self::records::{NoticeRecords, PendingRequest};
 use super::conversation::Conversation;
@@ -252,7 +252,7 @@ impl StoredMessages {
                 + ctx.conversation.log.author_mark(directory, id),
             device_name: directory.name_of(id.device).unwrap_or_default(),
             at_ms: entry.shown_ms(ctx.now.wall_ms),
-            text: current_text(ctx.conversation, &entry).ok_or(Refusal::NotFound("message"))?,
+            text: text_to_save(ctx.conversation, &entry).ok_or(Refusal::NotFound("message"))?,
         };
         let account = &state.secrets().account;
         if state.ledger().member(account.id()).is_some_and(|me| me.key != account.public()) {
