@@ -44,10 +44,18 @@ pub(crate) enum Outcome {
 
 fn explain_earlier_version(error: ApiError) -> ApiError {
     match error.remedy {
-        Some(Remedy::RestartDaemon) => {
-            ApiError::new(ErrorCode::Unavailable, "an earlier version has a pool open. Run: rockpool close")
-        }
+        Some(Remedy::RestartDaemon) => ApiError::new(ErrorCode::Unavailable, EARLIER_VERSION),
         _ => error,
+    }
+}
+
+const EARLIER_VERSION: &str = "an earlier version has a pool open. Run: rockpool close";
+
+/// Returns `None` if the daemon is too old for the request.
+pub(crate) fn unless_earlier_version<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
+    match result {
+        Err(error) if error.message == EARLIER_VERSION => Ok(None),
+        other => other.map(Some),
     }
 }
 

@@ -9,6 +9,7 @@ use super::stored_pools::MessageSource;
 use super::{Context, offer_history, print};
 use crate::api::queries::{Answer, Query, TimelineItem, TimelineStart};
 use crate::api::{ApiError, MessageView, PastOffer, Reply, Request};
+use crate::local_client::unless_earlier_version;
 
 #[derive(Args, Debug)]
 pub(super) struct HistoryArgs {
@@ -121,7 +122,7 @@ pub(super) async fn read_offers(source: &mut MessageSource, limit: usize) -> Res
     while let Some(oldest) = offers.first().filter(|_| offers.len() < limit)
         && let start = TimelineStart::Before(oldest.offer.marks.message.clone())
         && let query = (Query::Timeline { start, limit: limit - offers.len(), only_offers: true })
-        && let Ok(Answer::Timeline(older)) = source.query(&query).await
+        && let Some(Answer::Timeline(older)) = unless_earlier_version(source.query(&query).await)?
         && !older.is_empty()
     {
         offers.splice(
