@@ -95,6 +95,24 @@ impl HomeFolder {
         Ok(HomeFolder { home: Home::new(FolderFileStore { root: root.clone() }), root })
     }
 
+    /// Returns the folder into which `get --to -` downloads an offer.
+    pub(crate) fn pipe_path(&self, offer: &str) -> PathBuf {
+        self.root.join("pipes").join(offer)
+    }
+
+    /// Returns the folder for the homes of `mirror --own-device`.
+    pub(crate) fn further_devices_path(&self) -> PathBuf {
+        self.root.join("devices")
+    }
+
+    /// Returns the home that has linked this one with `mirror --own-device`.
+    pub(crate) fn main_home(&self) -> Option<HomeFolder> {
+        let root = self.root.parent()?.parent()?.to_owned();
+        let main = HomeFolder { home: Home::new(FolderFileStore { root: root.clone() }), root };
+        (self.root.starts_with(main.further_devices_path()) && check_folder_permissions(&main.root).is_ok())
+            .then_some(main)
+    }
+
     /// Returns the home folder's path.
     pub fn root(&self) -> &Path {
         &self.root

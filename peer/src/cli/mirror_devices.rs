@@ -12,10 +12,8 @@ use crate::api::{ApiError, ErrorCode};
 use crate::client::cluster_of;
 use crate::home::HomeFolder;
 
-const FOLDER: &str = "devices";
-
 fn homes(main: &HomeFolder) -> Vec<HomeFolder> {
-    let entries = main.root().join(FOLDER).read_dir().into_iter().flatten().flatten();
+    let entries = main.further_devices_path().read_dir().into_iter().flatten().flatten();
     entries.filter_map(|entry| HomeFolder::open(Some(&entry.path())).ok()).collect()
 }
 
@@ -35,7 +33,7 @@ pub(super) fn warn_of_remaining(main: &HomeFolder, pool: Option<PoolId>) {
 
 /// Returns the home of the further device that mirrors the pool, and links that if it is asked for.
 pub(super) async fn find_or_link(main: &HomeFolder, args: &MirrorArgs) -> Result<Option<HomeFolder>, ApiError> {
-    let folder = main.root().join(FOLDER);
+    let folder = main.further_devices_path();
     if !args.own_device && !folder.is_dir() {
         return Ok(None);
     }

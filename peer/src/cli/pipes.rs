@@ -66,15 +66,20 @@ pub(super) async fn download_to_stdout(context: &Context, offer: String, only: V
         ));
     };
     let mut signals = Signals::new()?;
-    if let Ok(Reply::Held(held)) = local.request_and_wait(Request::Held { offer: id.clone() }, drop).await
-        && let Some(held) = held.into_iter().find(|held| held.path.join("/") == file.path)
-    {
-        return write_to_stdout(held.place, file, &mut signals).await;
+    let folder = absolute_path(&context.home.pipe_path(&id))?;
+    let held = match local.request_and_wait(Request::Held { offer: id.clone() }, drop).await {
+        Ok(Reply::Held(held)) => held.into_iter().find(|held| held.path.join("/") == file.path).map(|it| it.place),
+        _ => None,
+    };
+    for path in held.into_iter().chain(find_file(&folder, file.bytes).ok().flatten()) {
+        if is_intact(path.clone(), file, &mut signals).await? {
+            write_to_stdout(path, file, &mut signals).await?;
+            return if folder.exists() { remove_spare_copy(&mut local, id, &folder).await } else { Ok(()) };
+        }
     }
-    // A device has one download of each content, and this one must not displace the user's.
-    let folder = absolute_path(&context.home.root().join("pipes").join(&id))?;
-    let all = downloads::fetch_all_downloads(&mut local).await?;
-    if let Some(other) = all.iter().find(|it| it.offer == id && it.to != folder) {
+    // A device has one download of each content, and this one must not displace the user's. The mirror takes its own back.
+    let (all, mirror) = (downloads::fetch_all_downloads(&mut local).await?, context.home.mirror_path(""));
+    if let Some(other) = all.iter().find(|it| it.offer == id && it.to != folder && !it.to.starts_with(&mirror)) {
         let (to, state) =
             (print::format_path(&other.to), if other.state == ListedState::Finished { "was" } else { "is being" });
         return invalid(format!(
@@ -82,9 +87,10 @@ pub(super) async fn download_to_stdout(context: &Context, offer: String, only: V
         ));
     }
     let failed = |error: io::Error| ApiError::new(ErrorCode::Disk, format!("{}: {error}", print::format_path(&folder)));
-    // Start afresh if an earlier run was killed after its download, which may have picked another file.
-    if all.iter().any(|it| it.offer == id && it.state == ListedState::Finished) {
+    // Start afresh if an earlier run has left a damaged copy, or has picked another file.
+    if all.iter().any(|it| it.offer == id && it.to == folder && it.state == ListedState::Finished) {
         local.request_and_wait(Request::DeleteDownload { offer: id.clone() }, drop).await?;
+        crate::files::remove_tree(&folder).map_err(failed)?;
     }
     rockpool_os::private::folder_builder().recursive(true).create(&folder).map_err(failed)?;
     let request =
@@ -98,9 +104,32 @@ pub(super) async fn download_to_stdout(context: &Context, offer: String, only: V
         Some(path) => write_to_stdout(path, file, &mut signals).await,
         None => Err(failed(io::ErrorKind::NotFound.into())),
     };
-    local.request_and_wait(Request::DeleteDownload { offer: download.offer }, drop).await?;
-    fs::remove_dir_all(&folder).map_err(failed)?;
+    remove_spare_copy(&mut local, download.offer, &folder).await?;
     written
+}
+
+/// Deletes a pipe's copy unless it is the last known one, as when the mailbox has just given up its own.
+async fn remove_spare_copy(local: &mut LocalClient, offer: String, folder: &Path) -> Result<(), ApiError> {
+    let all = downloads::fetch_all_downloads(local).await?;
+    let Some(copy) = all.iter().find(|it| it.offer == offer && it.to == folder) else { return Ok(()) };
+    let is_counted = local.request_and_wait(Request::Held { offer: offer.clone() }, drop).await.is_ok();
+    if copy.seeders <= usize::from(is_counted) {
+        note!(
+            "No other reachable device has it, so a copy stays. To remove that: rockpool downloads delete {offer:.12}"
+        );
+        return Ok(());
+    }
+    local.request_and_wait(Request::DeleteDownload { offer }, drop).await?;
+    fs::remove_dir_all(folder)
+        .map_err(|error| ApiError::new(ErrorCode::Disk, format!("{}: {error}", print::format_path(folder))))
+}
+
+async fn is_intact(path: PathBuf, offered: &OfferedFile, signals: &mut Signals) -> Result<bool, ApiError> {
+    let hash = move || Ok(blake3::Hasher::new().update_reader(File::open(path)?)?.finalize());
+    tokio::select! {
+        hash = run_blocking(hash) => Ok(hash.is_ok_and(|it| it.to_hex().as_str() == offered.hash)),
+        () = signals.next() => Err(ApiError::new(ErrorCode::Cancelled, "stopped")),
+    }
 }
 
 fn find_file(folder: &Path, size_bytes: u64) -> io::Result<Option<PathBuf>> {

@@ -275,7 +275,7 @@ pub(super) fn format_download_summary(download: &DownloadView) -> Vec<String> {
     let files = format!("{} {}", download.files, plural(download.files as usize, "file", "files"));
     let what = format!("{} in {files}", format_bytes(download.bytes));
     let mut lines = vec![match download.received_bytes {
-        0 if download.bytes > 0 => format!("{what}: all of it was there already"),
+        0 if download.bytes > 0 => format!("{what}: all of it was on this device already"),
         received => format!("{what}, {seconds:.1} s, {}/s", format_bytes((received as f64 / seconds) as u64)),
     }];
     lines.extend(download.paths.iter().map(|shown| format_path(shown)));

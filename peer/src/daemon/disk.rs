@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rockpool_peer_core::downloads::{DiskAction, FileJob, ManagerInput, Outcome, Token};
+use rockpool_peer_core::downloads::{DiskAction, FileJob, FileState, ManagerInput, Outcome, Token};
 use rockpool_peer_core::{Input, RangeJob, ReadRange, Root, Ticket};
 
 use super::LoopEvent;
@@ -153,10 +153,17 @@ impl PoolDaemon {
         let outcome = result.map(|output| match output {
             JobOutput::Plain(outcome) => outcome,
             JobOutput::Audited(files, states, reused) => {
+                if (0..).zip(&states).any(|(at, state)| {
+                    *state == FileState::Missing && !files.is_skipped(at) && files.manifest().file(at).is_some()
+                }) {
+                    self.doubt_mirrored_copy(root);
+                }
                 self.storage.downloads.insert(root, files);
                 Outcome::AuditedWithReuse(states, reused)
             }
             JobOutput::Completed { source, locations, paths, renamed, replaced } => {
+                self.repair_doubted_copy(root, source.as_ref());
+                source.iter().for_each(|source| self.remove_piped_copy(root, source));
                 let is_paused = self.open.paused_roots().any(|paused| paused == root);
                 source.into_iter().for_each(|source| self.storage.serve_download(root, source, is_paused));
                 for old in replaced {
@@ -173,6 +180,14 @@ impl PoolDaemon {
             deferred.into_iter().for_each(|(ticket, range)| self.read_range(ticket, range));
         }
         self.downloads.input(&self.open, ManagerInput::Done(token, outcome));
+    }
+
+    /// Removes the copy that `get --to -` has kept, once the files are elsewhere.
+    fn remove_piped_copy(&self, root: Root, source: &crate::files::Source) {
+        let folder = self.home.pipe_path(&root.to_string());
+        if source.files.iter().flatten().all(|it| !it.path.starts_with(&folder)) {
+            self.storage.workers.in_order(move || drop(crate::files::remove_tree(&folder)));
+        }
     }
 
     fn open_files(&self, root: Root) -> Arc<Download> {

@@ -1,20 +1,61 @@
-//! Reads the mirror's files when their turn has come.
+//! Reads the mirror's files when their turn has come, or when a user's download has found them wanting.
 
-use std::fs;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::{fs, io};
+
+use rockpool_peer_core::Root;
 
 use super::LoopEvent;
 use super::offer_updates::RunningCheck;
 use super::pool_daemon::PoolDaemon;
-use crate::files::{FileStamp, HashProgress, SourceFile, hash_file};
+use crate::files::{FileStamp, HashProgress, Source, SourceFile, hash_file};
 
 fn is_intact(file: &SourceFile, progress: &HashProgress) -> bool {
     let hashed = file.path.symlink_metadata().map(|now| hash_file(&file.path, &FileStamp::of(&now), progress));
     matches!(hashed, Ok(Ok(tree)) if tree.root() == file.root)
 }
 
+/// Replaces a mirrored file by a copy of `good`, unless the user has changed that.
+fn replace_from(good: &Path, damaged: &SourceFile) -> io::Result<()> {
+    let copy =
+        SourceFile::new(damaged.path.with_file_name(format!(".{}.part", damaged.root)), damaged.stamp, damaged.root);
+    copy.path.parent().map(fs::create_dir_all).transpose()?;
+    let (mut from, mut to) = (rockpool_os::file::open_without_following(good)?, fs::File::create(&copy.path)?);
+    let replaced = io::copy(&mut from, &mut to).and_then(|_| to.sync_all()).and_then(|()| {
+        match is_intact(&copy, &HashProgress::default()) {
+            true => rockpool_os::rename(&copy.path, &damaged.path),
+            false => Err(io::ErrorKind::InvalidData.into()),
+        }
+    });
+    replaced.inspect_err(|_| _ = fs::remove_file(&copy.path))
+}
+
 impl PoolDaemon {
+    /// Call when a download lacks files. The mirror cannot fetch them itself while the user's download has the record.
+    pub(super) fn doubt_mirrored_copy(&mut self, root: Root) {
+        let mirror = self.home.mirror_path(&self.pool.to_string()).join(root.to_string());
+        let is_users = self.downloads.manager().record(root).is_some_and(|it| !self.open.is_mirrored(it));
+        let is_mirrored = |it: &Arc<Source>| it.files.iter().flatten().all(|file| file.path.starts_with(&mirror));
+        let copy = self.storage.sources.get(root).filter(|it| is_users && is_mirrored(it));
+        self.storage.doubted_copies.extend(copy.map(|it| (root, it)));
+    }
+
+    pub(super) fn repair_doubted_copy(&mut self, root: Root, fetched: Option<&Source>) {
+        let Some((copy, fetched)) = self.storage.doubted_copies.remove(&root).zip(fetched) else { return };
+        let paths = Vec::from_iter(fetched.files.iter().flatten().map(|it| it.path.clone()));
+        self.storage.workers.in_order(move || {
+            for (file, good) in copy.files.iter().flatten().zip(paths) {
+                if !is_intact(file, &HashProgress::default())
+                    && let Err(error) = replace_from(&good, file)
+                {
+                    tracing::warn!(%error, "cannot repair a mirrored file");
+                }
+            }
+        });
+    }
+
     pub(super) fn check_mirrored_content(&mut self) {
         if self.storage.mirror_check.iter().flat_map(|it| &it.thread).any(|thread| !thread.is_finished()) {
             return;

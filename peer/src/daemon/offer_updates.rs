@@ -28,6 +28,7 @@ const PROMPT_VERSIONS: u32 = 3;
 /// The first wait between versions. It doubles, so that a file that keeps changing does not flood the pool's log.
 const VERSION_WAIT_MIN: Duration = Duration::from_secs(30);
 const VERSION_WAIT_MAX: Duration = Duration::from_secs(3_600);
+const AWAITS_OTHERS: &str = "its next version waits until another device is reached";
 
 /// How many versions of an offer have followed each other closely, and when the last was made.
 #[derive(Clone, Copy, Debug, Default)]
@@ -97,16 +98,23 @@ impl PoolDaemon {
 
     /// Starts a check if one is due and may run.
     pub(super) fn check_sources(&mut self) {
+        let may_make_versions = self.open.may_make_versions();
+        if may_make_versions {
+            self.storage.unchecked.append(&mut self.storage.deferred);
+        }
         let may_run = self.storage.check.is_none() && self.open.peer().has_checked_own_chain();
         if !may_run || self.storage.unchecked.is_empty() {
             return;
         }
-        let now = Instant::now();
-        let roots = std::mem::take(&mut self.storage.unchecked);
+        let (now, roots) = (Instant::now(), std::mem::take(&mut self.storage.unchecked));
         let ids = BTreeSet::from_iter(roots.iter().flat_map(|root| self.open.peer().open_offers_of(*root)));
         let open = ids.iter().filter_map(|id| self.storage.own_offers.get_key_value(id));
         let open = open.filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
-        let (due, waiting): (Vec<_>, Vec<_>) = open.partition(|(_, own)| own.pace.allows(now));
+        let (open, deferred): (Vec<_>, Vec<_>) =
+            open.partition(|(id, _)| may_make_versions || self.open.following(**id).is_none());
+        self.storage.deferred.extend(deferred.iter().map(|(_, own)| own.root));
+        let deferred = Vec::from_iter(deferred.into_iter().map(|(id, own)| (*id, own.source.clone())));
+        let (due, waiting): (Vec<_>, Vec<_>) = open.into_iter().partition(|(_, own)| own.pace.allows(now));
         let due = due
             .into_iter()
             .map(|(id, own)| OfferToCheck {
@@ -132,6 +140,10 @@ impl PoolDaemon {
             let mut checked = checker.check_all(due);
             for (id, source) in waiting.into_iter().filter(|(_, source)| !source.is_unchanged()) {
                 let finding = Finding::Unavailable("its files keep changing, so its next version waits".into());
+                checked.push(CheckedOffer { id, checked: source, finding });
+            }
+            for (id, source) in deferred {
+                let finding = if source.is_unchanged() { Finding::Unchanged } else { Finding::Deferred };
                 checked.push(CheckedOffer { id, checked: source, finding });
             }
             let _ = loop_events.blocking_send(LoopEvent::SourcesChecked(checked));
@@ -210,6 +222,7 @@ impl PoolDaemon {
                     }
                     continue;
                 }
+                Finding::Changed { .. } if !self.open.may_make_versions() => Finding::Deferred,
                 other => other,
             };
             match finding {
@@ -218,7 +231,7 @@ impl PoolDaemon {
                     self.resume_offer(root, true);
                 }
                 Finding::Unchanged => self.resume_offer(root, false),
-                Finding::StillChanged | Finding::Unavailable(_) | Finding::Stalled { .. }
+                Finding::StillChanged | Finding::Deferred | Finding::Unavailable(_) | Finding::Stalled { .. }
                     if intact.contains_key(&root) => {}
                 // Another offer of the same content may have ended the pause.
                 Finding::StillChanged => {
@@ -226,10 +239,13 @@ impl PoolDaemon {
                         self.open.set_offer_paused(root, Some(why));
                     }
                 }
+                Finding::Deferred => _ = self.pause_offer(root, AWAITS_OTHERS.into()),
                 Finding::Restamped(source) => self.update_source(id, source),
                 Finding::Unavailable(why) => {
                     self.storage.own_offers.entry(id).and_modify(|own| own.changed.clear());
-                    if self.pause_offer(root, why.clone()).is_none() && watched.contains(&root) {
+                    if self.pause_offer(root, why.clone()).is_none_or(|it| it == AWAITS_OTHERS)
+                        && watched.contains(&root)
+                    {
                         self.open
                             .warn(format!("{offer} is paused: {why}. It resumes by itself; to end it, withdraw it"));
                     }

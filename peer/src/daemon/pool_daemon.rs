@@ -69,6 +69,7 @@ pub(super) struct PendingOffer {
 impl PoolDaemon {
     pub(super) fn on_tick(&mut self) {
         self.storage.follow_replaced_offers(self.open.peer());
+        self.take_main_settings();
         self.schedule_checks();
         self.open.end_retracted_followings();
         if self.open.is_mirror_due() {
@@ -82,6 +83,12 @@ impl PoolDaemon {
             self.storage.remove_unused_spools();
         }
         self.downloads.drop_gone_callers(&self.open);
+    }
+
+    pub(super) fn take_main_settings(&mut self) {
+        if let Some(Err(error)) = self.home.main_home().map(|main| self.open.take_settings_of(&main)) {
+            tracing::debug!(%error, "cannot read the main home's settings");
+        }
     }
 
     /// The mirror goes first, so that it has a copy of its own of what is accepted.
@@ -159,7 +166,7 @@ impl PoolDaemon {
                             self.open.set_offer_paused(own.root, None);
                         }
                         self.storage.on_offer_withdrawn(self.open.peer(), id);
-                        self.open.end_retracted_followings();
+                        self.open.on_own_offer_ended(id);
                     }
                     self.have_offers_ended = true;
                 }

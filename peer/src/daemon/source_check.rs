@@ -57,6 +57,8 @@ pub(super) enum Finding {
     },
     /// Nothing has happened since the content was found to differ.
     StillChanged,
+    /// The files of a followed offer may differ, but no version may be made yet.
+    Deferred,
 }
 
 /// What checking needs besides the offer.

@@ -87,6 +87,8 @@ pub(super) fn open(
             mirror_check: None,
             mirror_pass: None,
             mirror_links: Default::default(),
+            doubted_copies: HashMap::new(),
+            deferred: Default::default(),
             ticks: 0,
             spools,
             last_check: Some(loaded.last_check),
@@ -100,8 +102,9 @@ pub(super) fn open(
         loop_events,
     };
     daemon.record_opening();
-    daemon.open.end_copied_followings(home_stamp(&daemon.home));
+    daemon.open.report_lapsed_followings();
     daemon.open.enable_range_jobs();
+    daemon.take_main_settings();
     if let Err(error) = daemon.open.enable_mirror(daemon.home.mirror_path(&pool.to_string())) {
         daemon.open.warn(format!("the pool's files are not mirrored: {error}"));
     }
@@ -122,15 +125,6 @@ pub(super) fn open(
         daemon.store_warning(daemon.open.now_ms(), &daemon.pool_name, text);
     }
     Ok(daemon)
-}
-
-/// Returns what a copy of the home does not share with it. Inode numbers would not do: some change at every boot.
-fn home_stamp(home: &HomeFolder) -> String {
-    let created = home.root().metadata().and_then(|it| it.created()).ok();
-    match created.and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok()) {
-        Some(since_1970) => since_1970.as_nanos().to_string(),
-        None => home.root().display().to_string(),
-    }
 }
 
 /// Takes the home folder's lock. Retries, because a process that waits for a daemon to exit also takes the lock

@@ -53,9 +53,13 @@ pub(super) struct Storage {
     pub(super) mirror_check: Option<RunningCheck>,
     pub(super) mirror_pass: Option<rockpool_device::pool::MirrorPass>,
     pub(super) mirror_links: super::mirror_links::MirrorLinks,
+    /// The mirror's copies that could not supply a user's download in full.
+    pub(super) doubted_copies: HashMap<Root, Arc<Source>>,
     pub(super) ticks: usize,
     /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,
+    /// The followed content that is due for a check once versions may be made.
+    pub(super) deferred: BTreeSet<Root>,
     /// The offered content that somebody has failed to read.
     pub(super) unreadable: BTreeSet<Root>,
     /// How long a changed file must stay the same before it is hashed.

@@ -1,8 +1,9 @@
 //! Stores the home's small files, such as keys and the session, in its folder.
 
 use std::fs;
-use std::io::{ErrorKind, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
 
 use rockpool_device::home::{FileStore, LockGuard};
 use rockpool_proto::PoolId;
@@ -25,6 +26,39 @@ impl FolderFileStore {
     pub(super) fn mirror_path(&self, pool: &str) -> PathBuf {
         self.root.join("mirror").join(pool)
     }
+
+    /// Replaces a file atomically and durably, readable only by its owner.
+    fn replace_with(&self, name: &str, write: impl FnOnce(&mut fs::File) -> io::Result<()>) -> Result<(), ApiError> {
+        // The temporary file is named by process id, so the threads of one process must write one at a time.
+        static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _turn = WRITING.lock();
+        let path = &self.root.join(name);
+        let temporary = path.with_extension(format!("{}.new", std::process::id()));
+        let written = (|| {
+            let mut file = private_file::open(&temporary)?;
+            file.set_len(0)?;
+            write(&mut file)?;
+            file.sync_all()?;
+            rockpool_os::rename(&temporary, path)?;
+            rockpool_os::folder::sync_path(&self.root)
+        })();
+        written.map_err(|error| {
+            let _ = fs::remove_file(&temporary);
+            io_error(path, "write", error)
+        })
+    }
+
+    fn stamp_of(&self, name: &str) -> String {
+        self.stamp(self.root.join(name).metadata())
+    }
+
+    /// Returns a file's creation time, or else the home's path. Inode numbers would not do: some change at every boot.
+    fn stamp(&self, metadata: io::Result<fs::Metadata>) -> String {
+        match metadata.and_then(|it| it.created()).ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok()) {
+            Some(since_1970) => since_1970.as_nanos().to_string(),
+            None => rockpool_os::name::canonicalize(&self.root).unwrap_or_default().display().to_string(),
+        }
+    }
 }
 
 #[async_trait::async_trait]
@@ -37,25 +71,28 @@ impl FileStore for FolderFileStore {
         }
     }
 
-    /// Replaces a file atomically and durably, readable only by its owner.
     fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), ApiError> {
-        // The temporary file is named by process id, so the threads of one process must write one at a time.
-        static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-        let _turn = WRITING.lock();
-        let path = &self.root.join(name);
-        let temporary = path.with_extension(format!("{}.new", std::process::id()));
-        let written = (|| {
-            let mut file = private_file::open(&temporary)?;
-            file.set_len(0)?;
-            file.write_all(bytes)?;
-            file.sync_all()?;
-            rockpool_os::rename(&temporary, path)?;
-            rockpool_os::folder::sync_path(&self.root)
-        })();
-        written.map_err(|error| {
-            let _ = fs::remove_file(&temporary);
-            io_error(path, "write", error)
-        })
+        self.replace_with(name, |file| file.write_all(bytes))
+    }
+
+    fn read_stamped(&self, name: &str) -> Result<Option<(Vec<u8>, String)>, ApiError> {
+        loop {
+            // Another process may replace the file in between.
+            let (stamp, bytes) = (self.stamp_of(name), self.read(name)?);
+            if stamp == self.stamp_of(name) {
+                return Ok(bytes.map(|bytes| (bytes, stamp)));
+            }
+        }
+    }
+
+    fn replace_stamped(&self, name: &str, contents: &dyn Fn(String) -> Vec<u8>) -> Result<(), ApiError> {
+        let before = self.stamp_of(name);
+        self.replace_with(name, |file| file.write_all(&contents(self.stamp(file.metadata()))))?;
+        // On Windows a file inherits the creation time of the one that it replaces.
+        if self.stamp_of(name) == before && self.read(name)? != Some(contents(before.clone())) {
+            return self.replace(name, &contents(before));
+        }
+        Ok(())
     }
 
     fn remove(&self, name: &str) -> Result<(), ApiError> {

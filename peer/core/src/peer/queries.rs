@@ -276,6 +276,19 @@ impl Peer {
         self.write_queue.has_heard_heads()
     }
 
+    /// Returns whether this device has all of its chain that its neighbours and the mailbox have; `None` if none has said.
+    #[doc(hidden)]
+    pub fn is_own_chain_whole(&self) -> Option<bool> {
+        let sync = self.replication.sync();
+        if self.mailbox.is_recovering(&self.membership) || self.log.has_displaced() {
+            return Some(false);
+        }
+        match sync.has_received_any_heads() {
+            true => Some(sync.has_verified_own_chain(&self.log)),
+            false => self.mailbox.confirms_chain(&self.log),
+        }
+    }
+
     /// Returns whether this device serves this content, for an offer of its own or from a finished download.
     #[doc(hidden)]
     pub fn serves(&self, root: Root) -> bool {

@@ -1,4 +1,4 @@
-//! The paths whose changes go out unasked. Backups leave the file out, since the user may have ended that since.
+//! The paths whose changes go out unasked. A copy of the file counts for nothing, as the user may have ended that since.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +23,9 @@ pub struct Following {
     pub exclude: Vec<String>,
     pub gitignore: bool,
     pub portable: bool,
-    /// What tells the home in which it was given from copies of that; empty if unknown.
-    pub(crate) home_stamp: String,
+    /// The paths that it had when the file was copied or restored, until the user is told.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) lapsed_paths: Vec<String>,
     /// The membership that it was given in, as `Member::since_change`.
     pub(crate) membership: Option<u64>,
     /// The counters and hashes of the entries that have offered the files, oldest first.
@@ -34,9 +35,34 @@ pub struct Following {
 /// By pool id.
 pub(crate) type Followings = BTreeMap<String, Vec<Following>>;
 
+#[derive(Serialize, Deserialize)]
+struct StampedFile {
+    /// The stamp of the file into which this was written.
+    stamp: Option<String>,
+    #[serde(flatten)]
+    all: Followings,
+}
+
 impl Home {
     pub(crate) fn followings(&self) -> Result<Followings, ApiError> {
-        Ok(self.read_json(FILE_NAME)?.unwrap_or_default())
+        let Some((bytes, actual)) = self.files.read_stamped(FILE_NAME)? else { return Ok(Followings::new()) };
+        let StampedFile { stamp, mut all } = self.parse_json(FILE_NAME, &bytes)?;
+        if stamp != Some(actual) {
+            all.values_mut().flatten().for_each(|it| it.lapsed_paths.append(&mut it.paths));
+        }
+        Ok(all)
+    }
+
+    /// Writes the file again, so that a restore of the home has to replace it.
+    pub(crate) fn restamp_followings(&self) -> Result<(), ApiError> {
+        self.save_followings(&self.followings()?)
+    }
+
+    fn save_followings(&self, all: &Followings) -> Result<(), ApiError> {
+        self.files.replace_stamped(FILE_NAME, &|stamp| {
+            let file = StampedFile { stamp: Some(stamp), all: all.clone() };
+            serde_json::to_vec_pretty(&file).expect("these types have string keys only")
+        })
     }
 
     /// Ends all following of these resolved paths, also in an open pool. Returns the paths that were followed.
@@ -53,7 +79,7 @@ impl Home {
         let mut all = before.clone();
         change(&mut all);
         if all != before
-            && let Err(error) = self.write_json(FILE_NAME, &all)
+            && let Err(error) = self.save_followings(&all)
         {
             // The user may have taken back a consent, and removing a file needs no room.
             self.files.remove(FILE_NAME)?;

@@ -63,6 +63,16 @@ pub trait FileStore: fmt::Debug + Send + Sync {
     fn set_aside_files_of(&self, pool: PoolId) {
         self.remove_files_of(pool);
     }
+    /// Like [`FileStore::read`], with the file's stamp: a text that no copy of the file shares. It may be empty.
+    #[doc(hidden)]
+    fn read_stamped(&self, name: &str) -> Result<Option<(Vec<u8>, String)>, ApiError> {
+        Ok(self.read(name)?.map(|bytes| (bytes, String::new())))
+    }
+    /// Like [`FileStore::replace`], for contents that include the new file's stamp.
+    #[doc(hidden)]
+    fn replace_stamped(&self, name: &str, contents: &dyn Fn(String) -> Vec<u8>) -> Result<(), ApiError> {
+        self.replace(name, &contents(String::new()))
+    }
     /// Returns a file's location, for use in error messages.
     fn place(&self, name: &str) -> String;
     /// Takes a short-lived lock against other threads and processes. Blocks; must not be held across an `await`.
@@ -295,9 +305,14 @@ impl Home {
     }
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, ApiError> {
+        self.files.read(name)?.map(|bytes| self.parse_json(name, &bytes)).transpose()
+    }
+
+    fn parse_json<T: DeserializeOwned>(&self, name: &str, bytes: &[u8]) -> Result<T, ApiError> {
         // The user may have edited the file, and saved it in another encoding.
-        let parse = |bytes: Vec<u8>| serde_json::from_str(rockpool_text::trim(&rockpool_text::decode(&bytes)?)).ok();
-        self.files.read(name)?.map(|bytes| parse(bytes).ok_or_else(|| self.damaged_file_error(name))).transpose()
+        let parsed =
+            rockpool_text::decode(bytes).and_then(|text| serde_json::from_str(rockpool_text::trim(&text)).ok());
+        parsed.ok_or_else(|| self.damaged_file_error(name))
     }
 
     fn write_json<T: Serialize>(&self, name: &str, value: &T) -> Result<(), ApiError> {

@@ -20,7 +20,8 @@ const VERSIONS_MAX: usize = 1_000;
 
 pub(super) struct Followed {
     in_pool: Vec<Following>,
-    home_stamp: String,
+    /// What other devices or the mailbox have last said of this device's chain, since the pool opened.
+    is_chain_confirmed: bool,
     /// The requests to follow whose files are being hashed.
     requests: Vec<(RequestHandle, Following)>,
 }
@@ -29,7 +30,7 @@ impl Followed {
     pub(super) fn load(home: &Home, pool: PoolId) -> Result<Followed, ApiError> {
         Ok(Followed {
             in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(),
-            home_stamp: String::new(),
+            is_chain_confirmed: false,
             requests: Vec::new(),
         })
     }
@@ -41,7 +42,6 @@ impl Followed {
             exclude: offer.exclude.clone(),
             gitignore: offer.gitignore,
             portable: offer.portable,
-            home_stamp: self.home_stamp.clone(),
             ..Following::default()
         };
         self.requests.push((caller.request_handle(), following));
@@ -76,22 +76,40 @@ fn find_version(peer: &Peer, (counter, hash): &(u64, String)) -> Option<EntryId>
 }
 
 impl OpenPool {
-    /// Ends the following that came with a copy of the home, since the user may have ended it in the original.
+    /// Tells the user of the following that has ended because the home was copied or restored.
     #[doc(hidden)]
-    pub fn end_copied_followings(&mut self, home_stamp: String) {
+    pub fn report_lapsed_followings(&mut self) {
         let mut ended = Vec::new();
-        let changed = self.change_followings(|_, all| {
-            let copied =
-                all.values_mut().flatten().filter(|it| !it.home_stamp.is_empty() && it.home_stamp != home_stamp);
-            ended.extend(copied.flat_map(|it| std::mem::take(&mut it.paths)));
-        });
-        self.followed.home_stamp = home_stamp;
+        let changed = self
+            .change_followings(|_, all| all.values_mut().flatten().for_each(|it| ended.append(&mut it.lapsed_paths)));
         if let Err(error) = changed {
             self.warn(error.message);
         }
         for path in ended.iter().map(|it| rockpool_peer_core::names::sanitize_path(it.as_bytes())) {
-            self.warn(format!("your offer of {path} is no longer followed, because this device's home is a copy"));
+            self.warn(format!(
+                "your offer of {path} is no longer followed, because this device's home was copied or restored"
+            ));
         }
+    }
+
+    /// Returns whether followed offers may get versions. A snapshot of the disk may have undone their withdrawal, and only
+    /// others can tell.
+    #[doc(hidden)]
+    pub fn may_make_versions(&mut self) -> bool {
+        self.followed.is_chain_confirmed = self.peer().is_own_chain_whole().unwrap_or(self.followed.is_chain_confirmed);
+        self.followed.is_chain_confirmed
+    }
+
+    /// Handles the end of an own offer.
+    #[doc(hidden)]
+    pub fn on_own_offer_ended(&mut self, id: EntryId) {
+        let is_newest = |it: &Following| it.versions.last().and_then(|it| find_version(self.peer(), it)) == Some(id);
+        if self.followed.in_pool.iter().any(is_newest)
+            && let Err(error) = self.home.restamp_followings()
+        {
+            self.warn(error.message);
+        }
+        self.end_retracted_followings();
     }
 
     /// Ends all following of these resolved paths, since the caller now means something else by them. Returns the paths

@@ -5,6 +5,7 @@ use rockpool_peer_core::{Command, Input};
 use super::caller::Caller;
 use super::open::OpenPool;
 use crate::api::{ApiError, Event};
+use crate::home::Home;
 
 impl OpenPool {
     pub(super) fn share_settings(&mut self) {
@@ -22,6 +23,18 @@ impl OpenPool {
         if let Err(error) = merged.and_then(|is_new| if is_new { self.apply_ignored() } else { Ok(()) }) {
             self.warn(format!("the settings of your other devices are not applied: {error}"));
         }
+    }
+
+    /// Applies the newer settings of another home of the same account, which may never open this pool.
+    #[doc(hidden)]
+    pub fn take_settings_of(&mut self, other: &Home) -> Result<(), ApiError> {
+        if other.must_session()?.account_id == self.home.must_session()?.account_id
+            && self.home.merge_shared_settings(&other.shared_settings()?)?
+        {
+            self.apply_ignored()?;
+            self.share_settings();
+        }
+        Ok(())
     }
 
     pub(super) fn apply_ignored(&mut self) -> Result<(), ApiError> {

@@ -315,7 +315,11 @@ pub fn find_offer<'a>(peer: &'a Peer, beginning: &str) -> Result<(EntryId, &'a F
     match (matching.len(), wanted.is_empty()) {
         (1, false) => Ok(matching.remove(0)),
         (0, _) | (_, true) => {
-            Err(ApiError::new(ErrorCode::NotFound, format!("no offer has an id that begins with {beginning:?}")))
+            let mut text = format!("no offer has an id that begins with {beginning:?}");
+            if open_offers(peer).iter().any(|(_, it)| it.name == beginning) {
+                text += &format!(". For the offer of that name, write {beginning}/");
+            }
+            Err(ApiError::new(ErrorCode::NotFound, text))
         }
         (count, _) => Err(ApiError::new(
             ErrorCode::Ambiguous,

@@ -291,3 +291,22 @@ async fn mirror_fetches_only_what_a_version_changes() {
     let upload = ann.uploads().await.into_iter().find(|it| it.offer == new).unwrap();
     assert!(upload.receivers[0].sent_bytes < 100_000);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn get_on_a_mirror_repairs_the_rot_that_it_meets() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    let Ok(Reply::Mirror(mirror)) = bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await else {
+        panic!()
+    };
+    let id = send_text_file(&ann, "a", "whole").await;
+    let copy = mirror.folder.join(&id).join("a");
+    for (to, output) in [("-", "whole"), ("in", "1 file")] {
+        wait_until(async || bob.send_request(Request::Held { offer: id.clone() }).await.is_ok()).await;
+        let modified = copy.metadata().unwrap().modified().unwrap();
+        fs::write(&copy, "whale").unwrap();
+        fs::File::options().write(true).open(&copy).unwrap().set_modified(modified).unwrap();
+        bob.expect(&["get", &id, "--to", to], 0, &[output]).await;
+        wait_until(async || fs::read(&copy).is_ok_and(|it| it == b"whole")).await;
+    }
+}

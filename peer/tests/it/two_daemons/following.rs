@@ -205,3 +205,46 @@ async fn following_never_stops_without_a_word() {
     wait_until(async || ann.run(&["status"]).await.1.contains("no new files go out")).await;
     ann.expect(&["send", "two/docs", "--follow", "--portable"], 2, &["not followed now"]).await;
 }
+
+/// Withdraws a followed offer, puts the home's earlier files back, and opens the pool alone with a secret in its place.
+async fn roll_back_withdrawal(hub: &Hub, put_back: fn(&Path, &Path)) -> (TestDevice, TestDevice) {
+    let (mut ann, mut bob) = open_pair(hub).await;
+    write_files(ann.folder(), &[("notes", "public"), ("other", "1")]);
+    ann.send_to(&bob, &["other"]).await;
+    let offer = ann.send_to(&bob, &["notes", "--follow"]).await;
+    ann.close().await;
+    let (home, old) = (ann.home.root().to_owned(), ann.folder().to_owned());
+    fs::copy(home.join("store.redb"), old.join("store.redb")).unwrap();
+    fs::hard_link(home.join("following.json"), old.join("following.json")).unwrap();
+    ann.reopen(hub).await;
+    ann.send_request(Request::Withdraw { offer }).await.unwrap();
+    wait_until(async || bob.offers().await.len() == 1).await;
+    ann.close().await;
+    bob.close().await;
+    for name in ["store.redb", "following.json"] {
+        put_back(&old.join(name), &home.join(name));
+    }
+    write_files(ann.folder(), &[("notes", "a secret"), ("other", "22")]);
+    ann.reopen(hub).await;
+    // The other offer's pause shows that the first check is over.
+    wait_until(async || ann.uploads().await.iter().any(|it| it.paused.is_some())).await;
+    (ann, bob)
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn home_that_is_restored_in_place_follows_nothing() {
+    let hub = Hub::start().await;
+    let (ann, _bob) = roll_back_withdrawal(&hub, |old, new| fs::write(new, fs::read(old).unwrap()).unwrap()).await;
+    assert!(ann.uploads().await.iter().all(|it| !it.followed));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_makes_no_version_of_an_offer_that_was_withdrawn_since() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = roll_back_withdrawal(&hub, |old, new| fs::rename(old, new).unwrap()).await;
+    assert!(ann.uploads().await.iter().any(|it| it.followed));
+    bob.reopen(&hub).await;
+    wait_until(async || ann.offers().await.len() == 1).await;
+    assert_eq!(bob.offers().await.len(), 1);
+}

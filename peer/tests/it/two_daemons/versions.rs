@@ -54,8 +54,9 @@ async fn stopped_download_keeps_its_bytes_over_restarts_and_two_versions() {
     ann.close().await;
     write_files(ann.folder(), &[("proj/notes.txt", "two")]);
     ann.reopen(&hub).await;
-    wait_until(async || ann.offers().await.iter().all(|offer| offer.id != old)).await;
+    wait_until(async || ann.uploads().await[0].paused.as_ref().is_some_and(|it| it.contains("another device"))).await;
     bob.reopen(&hub).await;
+    wait_until(async || ann.offers().await.iter().all(|offer| offer.id != old)).await;
     write_files(ann.folder(), &[("proj/notes.txt", "three")]);
     ann.send_to(&bob, &["proj"]).await;
     wait_until(async || bob.offers().await.len() == 1).await;

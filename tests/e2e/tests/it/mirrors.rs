@@ -39,6 +39,8 @@ fn a_pool_is_mirrored_by_its_own_device_while_another_is_open() -> Result<()> {
     laptop.must(&["send", photo.to_str().context("UTF-8")?])?;
     wait_until("the copy", DEADLINE, || (server.must(&["mirror", "crew"]).ok()?["offers"] == 1).then_some(()))?;
     assert_eq!(server.must(&["status"])?["pool"], "reef");
+    server.must(&["privacy", "--read-marks", "off"])?;
+    wait_until("the setting", DEADLINE, || (further.0.must(&["privacy"]).ok()?["read_marks"] == false).then_some(()))?;
     server.must(&["mirror", "crew", "--off"])?;
     assert!(further.0.must(&["mirror", "crew"])?["disk_bytes"].is_null());
     laptop.must(&["device", "revoke", "server"])?;

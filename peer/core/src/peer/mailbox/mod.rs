@@ -64,6 +64,11 @@ struct HeldRange {
 }
 
 impl HeldRange {
+    fn has_diverged(&self, log: &MessageLog) -> bool {
+        let hash = log.hash_of(EntryId { device: log.local_device_id(), counter: self.last });
+        self.last >= log.first_sendable_counter() && hash.is_none_or(|hash| self.last_hash != hash.0[..])
+    }
+
     /// Returns whether we have abandoned the range's branch, and written its last entry again.
     fn is_replaced(&self, ctx: &MailboxContext<'_>) -> bool {
         let pin = |hash| EntryPin { device: ctx.local.id, counter: self.last, hash };
@@ -184,6 +189,11 @@ impl Mailbox {
         self.is_on && !self.has_called
     }
 
+    /// Returns whether the last entry that the cluster has had from us is in our chain.
+    pub(super) fn confirms_chain(&self, log: &MessageLog) -> Option<bool> {
+        self.held.as_ref().map(|held| !held.has_diverged(log))
+    }
+
     /// Returns whether we are taking back entries of ours.
     pub(super) fn is_recovering(&self, membership: &Membership) -> bool {
         self.recovery.is_running() && membership.is_online() && !membership.authority().is_forked()
@@ -277,10 +287,7 @@ impl Mailbox {
 
     /// Returns whether the cluster's range ends with an entry that is not in our chain, as after a rollback of our store.
     fn has_diverged(&self, ctx: &MailboxContext<'_>) -> bool {
-        self.held.as_ref().is_some_and(|held| {
-            let hash = ctx.log.hash_of(EntryId { device: ctx.local.id, counter: held.last });
-            held.last >= ctx.log.first_sendable_counter() && hash.is_none_or(|hash| held.last_hash != hash.0[..])
-        })
+        self.held.as_ref().is_some_and(|held| held.has_diverged(ctx.log))
     }
 
     /// Returns whether the held range must be replaced. A diverged one stays while it may have the only copy of an entry.

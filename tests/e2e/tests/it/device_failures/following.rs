@@ -53,6 +53,8 @@ fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving(
     at_bob.process.terminate(DEADLINE)?;
     phone.must(&["withdraw", offer["id"].as_str().context("an id")?])?;
     at_phone.process.terminate(DEADLINE)?;
+    // Ann lacks the retraction, and confirms what Bob has written.
+    let _at_ann = fixture.ann.open(POOL)?;
     let mut at_bob = bob.open(POOL)?;
     std::fs::write(&path, "one, two, three")?;
     let next = at_bob.wait_for("a version", DEADLINE, |event| event["event"] == "offer" && event["bytes"] == 15)?;

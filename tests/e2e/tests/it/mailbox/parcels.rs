@@ -204,3 +204,33 @@ fn files_wait_in_the_store_that_the_operator_names() -> Result<()> {
     assert_eq!(files::hash(&fixture.alone(bob, || fixture.fetch(bob, "scan.bin"))?)?, files::hash(&scan)?);
     Ok(())
 }
+
+#[test]
+fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounced() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let ([ann, bob, _], sent) = (&fixture.people, fixture.file("tide", 500)?);
+    let plain = |device: &Device, words: &[&str]| -> Result<_> {
+        let program = device.command(&[])?.get_program().to_owned();
+        Ok(std::process::Command::new(program).arg("--home").arg(&device.home).args(words).output()?)
+    };
+    let offer = fixture.alone(ann, || fixture.mail(ann, &["send", "--caption", "low"], "tide", "held"))?;
+    fixture.alone(bob, || {
+        wait_for_state(bob, "tide", "held")?;
+        assert_eq!(plain(bob, &["get", "tide", "--to", "-"])?.stdout, fs::read(&sent)?);
+        assert_eq!(files::fingerprints(&bob.home.join("pipes"))?.len(), 1);
+        bob.must(&["get", "tide", "--to", arg(&fixture.path("in"))])?;
+        wait_until("the removal", DEADLINE, || (bob.home.join("pipes").read_dir().ok()?.count() == 0).then_some(()))?;
+
+        bob.must(&["save", offer["message"].as_str().context("an id")?])?;
+        assert!(bob.must(&["saved"])?.to_string().contains("[tide] low"));
+        let warning = String::from_utf8(plain(bob, &["withdraw", "tide"])?.stderr)?;
+        assert!(warning.contains("only its author") && !warning.contains("caption"), "{warning}");
+        Ok(())
+    })?;
+    let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
+    phone.link(ann)?;
+    let _open = [ann.open(POOL)?, phone.open(POOL)?];
+    wait_until("the offer", DEADLINE, || (phone.must(&["offers"]).ok()?[0]["name"] == "tide").then_some(()))?;
+    assert!(String::from_utf8(plain(&phone, &["withdraw", "tide"])?.stderr)?.contains("erases its caption"));
+    Ok(())
+}
