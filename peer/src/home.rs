@@ -22,10 +22,12 @@
 //!     store.redb             message log, offers, downloads
 //!     store.checked          when a large store was last verified
 //!     outboards/             hash trees of offered files
+//!     pipes/POOL/            the downloads of `get --to -`
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
 //!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
 //!     POOL.checked           how far the weekly reading of a mirror has come
 //!     devices/POOL/          the home of a further device that mirrors that pool
+//!     withdrawals.json       the offers of the user's other devices that were withdrawn here
 //!     following.json         the offers whose changes go out unasked
 //!     trash/                 files that were replaced or removed
 //!     daemon.lock            held by the process that has a pool open
@@ -95,9 +97,9 @@ impl HomeFolder {
         Ok(HomeFolder { home: Home::new(FolderFileStore { root: root.clone() }), root })
     }
 
-    /// Returns the folder into which `get --to -` downloads an offer.
-    pub(crate) fn pipe_path(&self, offer: &str) -> PathBuf {
-        self.root.join("pipes").join(offer)
+    /// Returns the folder into which `get --to -` downloads a pool's offers.
+    pub(crate) fn pipes_path(&self, pool: &str) -> PathBuf {
+        FolderFileStore { root: self.root.clone() }.pipes_path(pool)
     }
 
     /// Returns the folder for the homes of `mirror --own-device`.

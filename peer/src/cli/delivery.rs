@@ -49,7 +49,15 @@ fn switch_parser() -> impl TypedValueParser<Value = bool> {
 }
 
 pub(super) async fn privacy(context: &Context, args: &PrivacyArgs) -> Result<(), ApiError> {
-    context.print(&context.home.change_privacy(args.read_marks, args.typing)?, |settings| {
+    // An open pool knows the cluster's time. One of an earlier release may not know the request.
+    let (read_marks, typing) = (args.read_marks, args.typing);
+    if let Ok(Some(mut local)) = LocalClient::try_connect(&context.home).await
+        && let Err(error) = local.request_and_wait(Request::Privacy { read_marks, typing }, drop).await
+        && error.code == crate::api::ErrorCode::Disk
+    {
+        return Err(error);
+    }
+    context.print(&context.home.change_privacy(read_marks, typing)?, |settings| {
         let word = |is_on| if is_on { "on" } else { "off" };
         say!("read marks  {}\ntyping      {}", word(settings.read_marks), word(settings.typing));
     });

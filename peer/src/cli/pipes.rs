@@ -26,10 +26,7 @@ pub(super) async fn spool_stdin(
             "\"-\" reads a file or a pipe, as in: tar c photos | rockpool send -",
         ));
     }
-    let spools = match local.request_and_wait(Request::Status, drop).await? {
-        Reply::Status(status) => context.home.spools_path(&status.pool_id),
-        other => return Err(unexpected_reply_error(&other)),
-    };
+    let spools = context.home.spools_path(&open_pool_id(local).await?);
     let folder = hex::encode(rockpool_device::home::random::<16>()?);
     let home = print::format_path(context.home.root());
     let copy = move || {
@@ -50,6 +47,13 @@ pub(super) async fn spool_stdin(
     })
 }
 
+async fn open_pool_id(local: &mut LocalClient) -> Result<String, ApiError> {
+    match local.request_and_wait(Request::Status, drop).await? {
+        Reply::Status(status) => Ok(status.pool_id),
+        other => Err(unexpected_reply_error(&other)),
+    }
+}
+
 /// Writes one file of an offer to standard output.
 pub(super) async fn download_to_stdout(context: &Context, offer: String, only: Vec<String>) -> Result<(), ApiError> {
     let invalid = |text: String| Err(ApiError::new(ErrorCode::Invalid, text));
@@ -66,7 +70,7 @@ pub(super) async fn download_to_stdout(context: &Context, offer: String, only: V
         ));
     };
     let mut signals = Signals::new()?;
-    let folder = absolute_path(&context.home.pipe_path(&id))?;
+    let folder = absolute_path(&context.home.pipes_path(&open_pool_id(&mut local).await?).join(&id))?;
     let held = match local.request_and_wait(Request::Held { offer: id.clone() }, drop).await {
         Ok(Reply::Held(held)) => held.into_iter().find(|held| held.path.join("/") == file.path).map(|it| it.place),
         _ => None,
@@ -78,8 +82,9 @@ pub(super) async fn download_to_stdout(context: &Context, offer: String, only: V
         }
     }
     // A device has one download of each content, and this one must not displace the user's. The mirror takes its own back.
-    let (all, mirror) = (downloads::fetch_all_downloads(&mut local).await?, context.home.mirror_path(""));
-    if let Some(other) = all.iter().find(|it| it.offer == id && it.to != folder && !it.to.starts_with(&mirror)) {
+    let all = downloads::fetch_all_downloads(&mut local).await?;
+    let own = [context.home.mirror_path(""), context.home.pipes_path("")];
+    if let Some(other) = all.iter().find(|it| it.offer == id && !own.iter().any(|own| it.to.starts_with(own))) {
         let (to, state) =
             (print::format_path(&other.to), if other.state == ListedState::Finished { "was" } else { "is being" });
         return invalid(format!(

@@ -182,14 +182,6 @@ impl PoolDaemon {
         self.downloads.input(&self.open, ManagerInput::Done(token, outcome));
     }
 
-    /// Removes the copy that `get --to -` has kept, once the files are elsewhere.
-    fn remove_piped_copy(&self, root: Root, source: &crate::files::Source) {
-        let folder = self.home.pipe_path(&root.to_string());
-        if source.files.iter().flatten().all(|it| !it.path.starts_with(&folder)) {
-            self.storage.workers.in_order(move || drop(crate::files::remove_tree(&folder)));
-        }
-    }
-
     fn open_files(&self, root: Root) -> Arc<Download> {
         self.storage.downloads.get(&root).expect("the manager audits files before it uses them").clone()
     }

@@ -41,6 +41,7 @@ mod mirror_check;
 mod mirror_links;
 mod offer_updates;
 mod offers;
+mod piped_copies;
 mod pool_daemon;
 mod reuse;
 mod socket;

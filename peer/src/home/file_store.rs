@@ -23,6 +23,14 @@ impl FolderFileStore {
         self.root.join("spool").join(pool)
     }
 
+    pub(super) fn pipes_path(&self, pool: &str) -> PathBuf {
+        self.root.join("pipes").join(pool)
+    }
+
+    fn folders_of(&self, pool: PoolId) -> [PathBuf; 3] {
+        [Self::spools_path, Self::mirror_path, Self::pipes_path].map(|path| path(self, &pool.to_string()))
+    }
+
     pub(super) fn mirror_path(&self, pool: &str) -> PathBuf {
         self.root.join("mirror").join(pool)
     }
@@ -115,13 +123,14 @@ impl FileStore for FolderFileStore {
     fn remove_files_of(&self, pool: PoolId) {
         Spool::sweep(&self.spools_path(&pool.to_string()), &[]);
         let _ = remove_tree(&self.mirror_path(&pool.to_string()));
-        for folder in [self.spools_path(&pool.to_string()), self.mirror_path(&pool.to_string())] {
+        let _ = remove_tree(&self.pipes_path(&pool.to_string()));
+        for folder in self.folders_of(pool) {
             let _ = Trash::of_home(&self.root).delete_from(&folder);
         }
     }
 
     fn set_aside_files_of(&self, pool: PoolId) {
-        for folder in [self.spools_path(&pool.to_string()), self.mirror_path(&pool.to_string())] {
+        for folder in self.folders_of(pool) {
             if Trash::of_home(&self.root).take_any(&folder).unwrap_or(false) {
                 tracing::error!(
                     "{} went to the trash, as you are no longer in its pool. See: rockpool trash",

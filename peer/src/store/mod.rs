@@ -198,6 +198,7 @@ impl Store {
             .collect()
     }
 
+    #[cfg(test)]
     pub(crate) fn offer(&self, pool: PoolId, counter: u64) -> Result<Option<OfferRecord>> {
         self.read_row(OFFERS_TABLE, &pool_key(pool, &counter.to_be_bytes()))?.map(|it| decode(&it, "offer")).transpose()
     }

@@ -18,6 +18,8 @@ pub(crate) struct Model {
     pub(crate) writers: Vec<Device>,
     pub(crate) has_had_retention: bool,
     pub(crate) has_mailbox: bool,
+    /// The sender and name of each offer that another device has withdrawn, and that device.
+    pub(crate) withdrawn_elsewhere: Vec<(Device, String, Device)>,
     /// The mailbox may have damaged the files of the posts before this one, and nobody may have noticed.
     pub(crate) first_undamaged_post: usize,
 }
@@ -67,6 +69,8 @@ pub(crate) struct Files {
     /// Unknown if the sender got no answer, and for the versions of a followed offer.
     pub(crate) id: Option<String>,
     pub(crate) is_followed: bool,
+    /// Whether it was sent with `--follow`, or is a version of such an offer.
+    pub(crate) is_from_following: bool,
     /// The file name that the sender has left out.
     pub(crate) excluded: Option<&'static str>,
 }

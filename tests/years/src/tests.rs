@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use rockpool_device::api::Request;
 
 use crate::history::{Act, History, Talk};
-use crate::run;
+use crate::{Simulated, Trace, play, run};
 
 const READING_REQUESTS: &str = "status search history receipts undelivered mailbox_busy activity whispers whisper_threads \
     thumbnails offers contents list_files past_offers uploads transfer_settings downloads preferred held map people \
@@ -43,4 +43,15 @@ fn history_shrinks_to_the_steps_that_matter_and_reads_back() {
     let history = History::draw(1, 200);
     assert_eq!(history.to_string().parse::<History>().unwrap(), history);
     assert_eq!(history.shrink(says_twice).steps.len(), 2);
+}
+
+#[test]
+fn later_setting_wins_over_one_from_a_fast_clock() {
+    // Trifle 61 turns read marks off, and 1 on.
+    let history = "1; ann0 Say 0; ann1 Say 0; ann1 Close 0; ann0 WrongClock 0; ann0 Trifle 61; ann0 Trifle 1; ann0 Close 0; ann1 Trifle 61";
+    let folder = tempfile::tempdir().unwrap();
+    let root = &folder.path().canonicalize().unwrap();
+    Simulated::with(root, 1, |world| play(world, root, &history.parse().unwrap(), &mut Trace::default())).unwrap();
+    let home = rockpool_peer::home::HomeFolder::open(Some(&crate::world::folder_of(root, 0).join("home"))).unwrap();
+    assert!(!home.privacy().unwrap().read_marks);
 }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rockpool_peer_core::{Command, EntryId, Recipient, Root, TransferCommand};
+use rockpool_peer_core::{Command, Recipient, Root, TransferCommand};
 use rockpool_proto::Epoch;
 use rockpool_trust::Action;
 
@@ -104,7 +104,8 @@ impl OpenPool {
             Request::Typing { active } => self.announce_typing(active, caller),
             Request::Activity => self.watch_activity(caller),
             Request::Privacy { read_marks, typing } => {
-                caller.answer(self.home.change_privacy_at(self.now_ms(), read_marks, typing).map(Reply::Privacy));
+                let now_ms = self.shared_now_ms();
+                caller.answer(self.home.change_privacy_at(now_ms, read_marks, typing).map(Reply::Privacy));
                 self.share_settings();
             }
             Request::Whispers { with, limit, before } => {
@@ -236,43 +237,6 @@ impl OpenPool {
             Ok(command) => self.submit_command(command, Pending::Say(caller)),
             Err(error) => caller.answer(Err(error)),
         }
-    }
-
-    fn withdraw_offer(&mut self, offer: &str, caller: Caller) {
-        // The id that `send --follow` has printed stands for the newest version.
-        let (log, prefix) = (self.peer().log(), offer.to_ascii_lowercase());
-        let root_of = |id| log.offer(id).map(|it| it.manifest_root).or_else(|| log.whisper_info(id)?.files);
-        let is_meant = |id| !prefix.is_empty() && root_of(id).is_some_and(|it| it.to_string().starts_with(&prefix));
-        let mut newest = self.followed_versions(is_meant);
-        newest.retain(|id| !log.is_withdrawn(self.peer().directory(), *id));
-        let root = match view::find_offer(&self.machine.peer, offer) {
-            Ok((_, offer)) => offer.manifest_root,
-            Err(error)
-                if error.code == ErrorCode::NotFound
-                    && let [only] = newest[..]
-                    && let Some(root) = root_of(only) =>
-            {
-                root
-            }
-            Err(error) => {
-                return caller.answer(Err(offer_versions::explain_replacement(self.peer(), offer, error, |_| None)));
-            }
-        };
-        let (peer, me) = (&self.machine.peer, self.machine.peer.device_id());
-        let mut own = peer.offers();
-        own.retain(|(id, it)| {
-            it.manifest_root == root && (id.device == me || peer.directory().same_account(id.device, me))
-        });
-        // Only an offer's own device can write a withdrawal, but any device of its account can retract it.
-        let end = |(id, _): (EntryId, _)| if id.device == me { Command::Withdraw(id) } else { Command::Retract(id) };
-        let mut commands: Vec<Command> =
-            own.into_iter().flat_map(|it| [Command::Transfer(TransferCommand::EndVersions(it.0)), end(it)]).collect();
-        let Some(last) = commands.pop() else {
-            let why = "it is somebody else's offer: only its author can withdraw it";
-            return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));
-        };
-        commands.into_iter().for_each(|command| self.submit(command, Caller::nobody()));
-        self.submit(last, caller);
     }
 }
 

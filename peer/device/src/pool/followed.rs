@@ -20,6 +20,8 @@ const VERSIONS_MAX: usize = 1_000;
 
 pub(super) struct Followed {
     in_pool: Vec<Following>,
+    /// The versions of other devices whose retraction has been submitted.
+    pub(super) unheard: std::collections::BTreeSet<EntryId>,
     /// What other devices or the mailbox have last said of this device's chain, since the pool opened.
     is_chain_confirmed: bool,
     /// The requests to follow whose files are being hashed.
@@ -31,6 +33,7 @@ impl Followed {
         Ok(Followed {
             in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(),
             is_chain_confirmed: false,
+            unheard: Default::default(),
             requests: Vec::new(),
         })
     }

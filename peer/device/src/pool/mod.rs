@@ -27,6 +27,7 @@
 //! | `downloads`, `download_views` | the download manager's callers, list and errors |
 //! | `file_lists`, `offer_versions` | an offer's files; past offers and their versions |
 //! | `followed` | the offers whose changes go out unasked |
+//! | `withdrawing` | ending offers, also those of the user's other devices |
 //! | `uploads`, `transfer_settings` | who fetches from this device; rate limits and accepted devices |
 //! | `accepting` | which offers of accepted devices to download |
 //! | `mirror`, `mirror_plan`, `mirror_pass` | downloads all offers within a disk limit, to serve them |
@@ -87,6 +88,7 @@ pub mod view;
 mod votes;
 mod warnings;
 mod whisper_threads;
+mod withdrawing;
 
 pub use caller::{Call, Caller, SendStatus};
 pub use calls::FileRequest;

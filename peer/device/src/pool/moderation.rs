@@ -47,7 +47,8 @@ impl OpenPool {
     ) -> Result<(), ApiError> {
         let mut people = self.home.ignored_people()?;
         change_list(self.peer(), list(&mut people), person.trim().trim_start_matches('@'), on)?;
-        self.home.change_shared_settings(self.now_ms(), || self.home.save_ignored_people(people))?;
+        let now_ms = self.shared_now_ms();
+        self.home.change_shared_settings(now_ms, || self.home.save_ignored_people(people))?;
         self.share_settings();
         self.apply_ignored()
     }

@@ -8,6 +8,13 @@ use crate::api::{ApiError, Event};
 use crate::home::Home;
 
 impl OpenPool {
+    /// Returns the time by which to order a change: the cluster's if it is known, since all devices share that.
+    pub(super) fn shared_now_ms(&mut self) -> u64 {
+        // The clock may have jumped since the peer last read it.
+        self.input(Input::Timeout);
+        self.now_ms().saturating_sub_signed(self.peer().clock_lead_ms().unwrap_or(0))
+    }
+
     pub(super) fn share_settings(&mut self) {
         match self.home.shared_settings() {
             Ok(settings) => self.machine.peer.share_settings(&settings),

@@ -151,7 +151,7 @@ async fn pipes_carry_exact_bytes_and_leave_no_copies() {
     for device in [&ann, &bob] {
         assert!(run_piped(device, &["get", &id, "--to", "-"], b"").await == content);
     }
-    assert_eq!(count_dir_entries(&bob.home.root().join("pipes")), 0);
+    assert_eq!(count_dir_entries(&bob.home.root().join("pipes").join(bob.status().await.pool_id)), 0);
     ann.expect(&["withdraw", &id], 0, &[]).await;
     ann.expect(&["send", "-", "--name", "../a"], 2, &["--name"]).await;
     wait_until(async || list_files(&ann.home.root().join("spool")).is_empty()).await;
@@ -218,6 +218,7 @@ async fn copied_home_keeps_what_was_piped_follows_nothing_and_is_never_offered()
     ann.home = HomeFolder::open(Some(&folder.join("copy"))).unwrap();
     ann.reopen(&hub).await;
     assert!(ann.uploads().await.iter().all(|it| !it.followed));
+    assert_eq!(run_piped(&ann, &["get", &piped, "--to", "-"], b"").await, b"only here");
     for id in [piped, ann.send_to(&bob, &["docs"]).await] {
         bob.download(&id, &bob.folder().join("in")).await.unwrap();
     }

@@ -226,8 +226,7 @@ async fn roll_back_withdrawal(hub: &Hub, put_back: fn(&Path, &Path)) -> (TestDev
     }
     write_files(ann.folder(), &[("notes", "a secret"), ("other", "22")]);
     ann.reopen(hub).await;
-    // The other offer's pause shows that the first check is over.
-    wait_until(async || ann.uploads().await.iter().any(|it| it.paused.is_some())).await;
+    wait_until(async || ann.uploads().await.iter().filter(|it| it.paused.is_some()).count() == 2).await;
     (ann, bob)
 }
 
@@ -247,4 +246,30 @@ async fn snapshot_makes_no_version_of_an_offer_that_was_withdrawn_since() {
     bob.reopen(&hub).await;
     wait_until(async || ann.offers().await.len() == 1).await;
     assert_eq!(bob.offers().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn withdrawal_elsewhere_ends_an_unheard_version_but_not_another_send() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = open_pair(&hub).await;
+    let folder = tempfile::tempdir().unwrap();
+    let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
+    hub.add_device("ann", &home);
+    let daemon = Some(hub::start_daemon(&home, "ann", hub.address).await);
+    let mut phone = TestDevice { _folder: folder, home, daemon, name: "ann" };
+    write_files(ann.folder(), &[("notes", "1"), ("plain", "2")]);
+    let old = [ann.send_to(&phone, &["plain"]).await, ann.send_to(&phone, &["notes", "--follow"]).await];
+    phone.close().await;
+    change(&mut ann, &hub, &[("notes", "11"), ("plain", "22")]).await;
+    let plain = ann.send_to(&bob, &["plain"]).await;
+    wait_until(async || bob.offers().await.iter().all(|it| !old.contains(&it.id))).await;
+    ann.close().await;
+    bob.close().await;
+    phone.reopen(&hub).await;
+    for offer in old {
+        phone.send_request(Request::Withdraw { offer }).await.unwrap();
+    }
+    bob.reopen(&hub).await;
+    wait_until(async || bob.offers().await.iter().all(|it| it.id == plain)).await;
+    assert_eq!(phone.offers().await.len(), 1);
 }

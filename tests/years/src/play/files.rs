@@ -104,6 +104,7 @@ impl Play<'_> {
             self.model.posts[number].hidden_from.clear();
             self.model.posts[number].files = Some(model::Files { id: None, is_followed: false, ..files });
         }
+        self.end_unheard_versions();
         Ok(())
     }
 
@@ -139,7 +140,9 @@ impl Play<'_> {
         let earlier =
             self.model.posts.iter_mut().filter(|post| post.device == device).filter_map(|post| post.files.as_mut());
         earlier.filter(|files| files.name == name && id.is_some()).for_each(|files| files.is_followed = false);
-        self.model.posts[number].files = Some(model::Files { name, tree, id, is_followed, excluded });
+        self.model.posts[number].files =
+            Some(model::Files { name, tree, id, is_followed, is_from_following: is_followed, excluded });
+        self.end_unheard_versions();
         Ok(())
     }
 
@@ -177,11 +180,26 @@ impl Play<'_> {
             self.end_post(device, number);
         }
         let request = if choice < 80 {
+            let senders = self.model.offers().filter(|(_, post, files)| is_it(files) && post.device != device);
+            let senders = Vec::from_iter(senders.map(|(_, post, _)| (post.device, offer.name.clone(), device)));
+            self.model.withdrawn_elsewhere.extend(senders);
+            self.end_unheard_versions();
             json!({ "kind": "withdraw", "offer": offer.id })
         } else {
             json!({ "kind": "retract", "message": offer.marks.message })
         };
         self.ask(device, request).map(drop)
+    }
+
+    /// A withdrawal may end what following sends until its device hears of that.
+    fn end_unheard_versions(&mut self) {
+        for (sender, name, by) in self.model.withdrawn_elsewhere.clone() {
+            let versions = self
+                .model
+                .offers()
+                .filter(|(_, post, it)| post.device == sender && it.name == name && it.is_from_following);
+            Vec::from_iter(versions.map(|(number, ..)| number)).into_iter().for_each(|it| self.end_post(by, it));
+        }
     }
 
     fn get(&mut self, device: Device, replace: bool, choice: usize) -> Result<()> {

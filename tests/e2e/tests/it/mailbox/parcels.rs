@@ -213,13 +213,23 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
         let program = device.command(&[])?.get_program().to_owned();
         Ok(std::process::Command::new(program).arg("--home").arg(&device.home).args(words).output()?)
     };
-    let offer = fixture.alone(ann, || fixture.mail(ann, &["send", "--caption", "low"], "tide", "held"))?;
+    let piped = || Some(files::fingerprints(&bob.home.join("pipes")).ok()?.len());
+    let (offer, low) = fixture.alone(ann, || {
+        let mail = |name, size| fixture.file(name, size).and_then(|_| fixture.mail(ann, &["send"], name, "held"));
+        mail("flow", 1)?;
+        Ok((fixture.mail(ann, &["send", "--caption", "low"], "tide", "held")?, mail("low", 2)?))
+    })?;
     fixture.alone(bob, || {
         wait_for_state(bob, "tide", "held")?;
         assert_eq!(plain(bob, &["get", "tide", "--to", "-"])?.stdout, fs::read(&sent)?);
-        assert_eq!(files::fingerprints(&bob.home.join("pipes"))?.len(), 1);
+        assert_eq!(piped(), Some(1));
         bob.must(&["get", "tide", "--to", arg(&fixture.path("in"))])?;
-        wait_until("the removal", DEADLINE, || (bob.home.join("pipes").read_dir().ok()?.count() == 0).then_some(()))?;
+        wait_until("the removal", DEADLINE, || (piped() == Some(0)).then_some(()))?;
+        for name in ["low", "flow"] {
+            wait_for_state(bob, name, "held")?;
+            plain(bob, &["get", name, "--to", "-"])?;
+        }
+        assert_eq!(piped(), Some(2));
 
         bob.must(&["save", offer["message"].as_str().context("an id")?])?;
         assert!(bob.must(&["saved"])?.to_string().contains("[tide] low"));
@@ -230,7 +240,14 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
     let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
     phone.link(ann)?;
     let _open = [ann.open(POOL)?, phone.open(POOL)?];
-    wait_until("the offer", DEADLINE, || (phone.must(&["offers"]).ok()?[0]["name"] == "tide").then_some(()))?;
+    wait_until("the offer", DEADLINE, || (phone.must(&["offers"]).ok()?.as_array()?.len() == 3).then_some(()))?;
     assert!(String::from_utf8(plain(&phone, &["withdraw", "tide"])?.stderr)?.contains("erases its caption"));
+
+    let mut at_bob = bob.open(POOL)?;
+    ann.must(&["retract", low["message"].as_str().context("an id")?])?;
+    wait_until("the erasure", DEADLINE, || (piped() == Some(1)).then_some(()))?;
+    at_bob.process.terminate(DEADLINE)?;
+    bob.must(&["pool", "erase", POOL, "--yes"])?;
+    assert_eq!(piped(), Some(0));
     Ok(())
 }
