@@ -223,18 +223,23 @@ pub(super) async fn list(context: &Context) -> Result<(), ApiError> {
         #[serde(flatten)]
         pool: PoolOnDisk,
         messages: usize,
+        offers: usize,
     }
     let snapshot = Snapshot::take(&context.home, None).await?;
-    let count = |pool: PoolOnDisk| Ok(Listed { messages: snapshot.load(pool.id)?.message_count(), pool });
+    let count = |pool: PoolOnDisk| {
+        snapshot.load(pool.id).map(|it| Listed { messages: it.message_count(), offers: it.offer_count(), pool })
+    };
     let pools = snapshot.pools()?.into_iter().map(count).collect::<Result<Vec<_>, ApiError>>()?;
     drop(snapshot);
     context.print(&pools, |pools| {
         if pools.is_empty() {
             note!("No pool is stored on this device");
         }
-        for Listed { pool, messages } in pools {
+        for Listed { pool, messages, offers } in pools {
             let (name, noun) = (print::sanitize_line(&pool.name), print::plural(*messages, "message", "messages"));
-            say!("{:.12}  {name}  {messages} {noun}{}", pool.pool_id, if pool.member { "" } else { ", not a member" });
+            let offers = (*offers > 0).then(|| format!(", {offers} {}", print::plural(*offers, "offer", "offers")));
+            let standing = if pool.member { "" } else { ", not a member" };
+            say!("{:.12}  {name}  {messages} {noun}{standing}{}", pool.pool_id, offers.unwrap_or_default());
         }
     });
     Ok(())

@@ -18,8 +18,8 @@ pub(crate) struct Model {
     pub(crate) writers: Vec<Device>,
     pub(crate) has_had_retention: bool,
     pub(crate) has_mailbox: bool,
-    /// The sender and name of each offer that another device has withdrawn, and that device.
-    pub(crate) withdrawn_elsewhere: Vec<(Device, String, Device)>,
+    /// The sender and name of each offer that was withdrawn, and the device that did so.
+    pub(crate) withdrawals: Vec<(Device, String, Device)>,
     /// The mailbox may have damaged the files of the posts before this one, and nobody may have noticed.
     pub(crate) first_undamaged_post: usize,
 }

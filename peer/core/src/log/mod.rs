@@ -459,7 +459,14 @@ impl MessageLog {
                 }
             }
             Body::FileWithdraw { counter } => {
-                self.withdrawn.entry(EntryId { counter: *counter, ..id }).or_insert(id);
+                // The first withdrawal counts, unless it was on a branch that its author has abandoned since.
+                let offer = EntryId { counter: *counter, ..id };
+                let first = self.withdrawn.get(&offer).filter(|first| first.counter < id.counter);
+                if first.is_none_or(|first| {
+                    self.entry(*first).is_some_and(|it| it.body != Body::FileWithdraw { counter: *counter })
+                }) {
+                    self.withdrawn.insert(offer, id);
+                }
             }
             Body::FileOffer(offer) => {
                 self.index_offer(entry, offer, None);

@@ -1,4 +1,4 @@
-//! The offers of the user's other devices that this one has withdrawn.
+//! The offers that were withdrawn here, and may have versions that this device has not heard of.
 
 use serde::{Deserialize, Serialize};
 

@@ -79,6 +79,7 @@ impl OpenPool {
             }
             Request::Retract { message } => match find_message(peer, &message) {
                 Ok(id) => {
+                    self.record_withdrawal(id);
                     for version in self.followed_versions(|it| it == id) {
                         self.submit(Command::Transfer(TransferCommand::EndVersions(version)), Caller::nobody());
                         self.submit(Command::Retract(version), Caller::nobody());

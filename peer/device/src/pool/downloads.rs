@@ -559,6 +559,13 @@ impl Downloads {
         {
             attempt.notes.retain(|text| caller.event(Event::Warning { text: text.clone() }) != SendStatus::Yes);
         }
+        if let Ok(Answer::Downloaded { manifest, .. }) = &answer
+            && let Some(attempt) = self.attempts.get(&manifest.root()).filter(|_| caller.is_nobody())
+            && let Some(file) = attempt.renamed.iter().find(|it| it.why == crate::api::RenameReason::Taken)
+        {
+            let path = rockpool_peer_core::names::sanitize_path(file.path.as_os_str().as_encoded_bytes());
+            open.warn(format!("a download is in {path}, since another file has its name and is not kept current"));
+        }
         match (then, answer) {
             (Some(ManifestUse::List { only, from }), Ok(Answer::Manifest { manifest, .. })) => {
                 caller.answer(file_lists::page(&manifest, &only, from).map(Reply::Files));

@@ -14,13 +14,15 @@ use super::open::OpenPool;
 use crate::api::{ApiError, CaptionedOffer};
 use crate::home::Home;
 use crate::home::followed::{Following, Followings};
+use crate::home::withdrawals::Withdrawal;
 
 /// Of more versions, the first and the newest are remembered.
 const VERSIONS_MAX: usize = 1_000;
 
 pub(super) struct Followed {
     in_pool: Vec<Following>,
-    /// The versions of other devices whose retraction has been submitted.
+    pub(super) withdrawals: Vec<Withdrawal>,
+    /// Their later versions whose end has been submitted.
     pub(super) unheard: std::collections::BTreeSet<EntryId>,
     /// What other devices or the mailbox have last said of this device's chain, since the pool opened.
     is_chain_confirmed: bool,
@@ -33,6 +35,7 @@ impl Followed {
         Ok(Followed {
             in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(),
             is_chain_confirmed: false,
+            withdrawals: home.withdrawals(),
             unheard: Default::default(),
             requests: Vec::new(),
         })

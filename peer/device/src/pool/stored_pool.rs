@@ -83,6 +83,12 @@ impl StoredPool {
         self.peer().ledger().map(|ledger| ledger.current_name()).filter(|name| !name.is_empty())
     }
 
+    /// Counts the offers to the whole pool, including those that have ended.
+    #[doc(hidden)]
+    pub fn offer_count(&self) -> usize {
+        self.peer().log().count(Kind::FileOffer)
+    }
+
     /// Counts the messages to the whole pool, including retracted ones.
     pub fn message_count(&self) -> usize {
         self.peer().log().count(Kind::Text)

@@ -1,6 +1,6 @@
-//! Withdraws offers. For another device's offer, that covers the versions which following has made of it unknown to this one.
+//! Withdraws offers. That covers the versions which following has made elsewhere, or before this device was restored.
 
-use rockpool_peer_core::{Command, EntryId, Peer, Root, TransferCommand};
+use rockpool_peer_core::{Command, EntryId, Kind, Peer, Root, TransferCommand};
 use rockpool_proto::DeviceId;
 use rockpool_trust::EntryPin;
 
@@ -20,10 +20,12 @@ fn name_hash(peer: &Peer, id: EntryId) -> Option<String> {
     Some(Root::of(peer.log().offer(id)?.name.as_bytes()).to_string())
 }
 
-/// Returns the open version that following has made of a retracted offer. Any other `send` has a preview.
+/// Returns the open version that following has made of a withdrawn offer. Any other `send` has a preview.
 fn unheard_version(peer: &Peer, withdrawal: &Withdrawal) -> Option<EntryId> {
     let (log, directory, offer) = (peer.log(), peer.directory(), find_entry(peer, withdrawal)?);
-    let first = log.offer_before_withdrawal(offer).filter(|_| log.is_retracted(directory, offer));
+    let first = log
+        .offer_before_withdrawal(offer)
+        .filter(|_| offer.device == peer.device_id() || log.is_retracted(directory, offer));
     let versions = std::iter::successors(first, |id| log.offer_before_withdrawal(*id));
     let newest = versions
         .take_while(|id| {
@@ -32,6 +34,12 @@ fn unheard_version(peer: &Peer, withdrawal: &Withdrawal) -> Option<EntryId> {
         })
         .last();
     newest.filter(|id| !log.is_withdrawn(directory, *id))
+}
+
+/// Only an offer's own device can write a withdrawal, but any device of its account can retract it.
+fn ending(peer: &Peer, id: EntryId) -> [Command; 2] {
+    let end = if id.device == peer.device_id() { Command::Withdraw(id) } else { Command::Retract(id) };
+    [Command::Transfer(TransferCommand::EndVersions(id)), end]
 }
 
 impl OpenPool {
@@ -60,24 +68,28 @@ impl OpenPool {
         own.retain(|(id, it)| {
             it.manifest_root == root && (id.device == me || peer.directory().same_account(id.device, me))
         });
-        let elsewhere = Vec::from_iter(own.iter().map(|it| it.0).filter(|id| id.device != me));
-        // Only an offer's own device can write a withdrawal, but any device of its account can retract it.
-        let end = |(id, _): (EntryId, _)| if id.device == me { Command::Withdraw(id) } else { Command::Retract(id) };
-        let mut commands: Vec<Command> =
-            own.into_iter().flat_map(|it| [Command::Transfer(TransferCommand::EndVersions(it.0)), end(it)]).collect();
+        let ids = Vec::from_iter(own.iter().map(|it| it.0));
+        let mut commands = Vec::from_iter(ids.iter().flat_map(|id| ending(peer, *id)));
         let Some(last) = commands.pop() else {
             let why = "it is somebody else's offer: only its author can withdraw it";
             return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));
         };
-        elsewhere.into_iter().for_each(|id| self.record_withdrawal(id));
+        ids.into_iter().for_each(|id| self.record_withdrawal(id));
         commands.into_iter().for_each(|command| self.submit(command, Caller::nobody()));
         self.submit(last, caller);
     }
 
-    fn record_withdrawal(&mut self, id: EntryId) {
-        let Some(EntryPin { device, counter, hash }) = self.peer().log().pin_of(id) else { return };
+    /// Call before ending an entry. Records it if it is an open offer of the user's that may be followed.
+    pub(super) fn record_withdrawal(&mut self, id: EntryId) {
+        let (log, directory, me) = (self.peer().log(), self.peer().directory(), self.peer().device_id());
+        let may_have_versions = log.kind(id) == Some(Kind::FileOffer)
+            && (id.device == me || directory.same_account(id.device, me))
+            && !log.is_withdrawn(directory, id)
+            && log.offer_preview(directory, id) != Some(Default::default());
+        let Some(EntryPin { device, counter, hash }) = log.pin_of(id).filter(|_| may_have_versions) else { return };
         let name_hash = name_hash(self.peer(), id).unwrap_or_default();
         let withdrawal = Withdrawal { device: hex::encode(device.0), counter, hash: hex::encode(hash), name_hash };
+        self.followed.withdrawals.push(withdrawal.clone());
         if let Err(error) = self.home.add_withdrawal(withdrawal) {
             self.warn(format!("the withdrawal may miss a newer version: {error}"));
         }
@@ -86,10 +98,10 @@ impl OpenPool {
     /// Withdraws the versions that have arrived since their offer was withdrawn here. Their own device may never return.
     #[doc(hidden)]
     pub fn withdraw_unheard_versions(&mut self) {
-        for id in Vec::from_iter(self.home.withdrawals().iter().filter_map(|it| unheard_version(self.peer(), it))) {
-            if self.peer().has_checked_own_chain() && self.followed.unheard.insert(id) {
+        for id in Vec::from_iter(self.followed.withdrawals.iter().filter_map(|it| unheard_version(self.peer(), it))) {
+            if self.may_make_versions() && self.followed.unheard.insert(id) {
                 self.record_withdrawal(id);
-                self.submit(Command::Retract(id), Caller::nobody());
+                ending(self.peer(), id).into_iter().for_each(|command| self.submit(command, Caller::nobody()));
             }
         }
     }

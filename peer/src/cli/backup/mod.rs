@@ -167,6 +167,7 @@ pub(super) fn restore(context: &Context, args: &RestoreArgs) -> Result<(), ApiEr
         );
         say!("Open a pool as usual: newer messages return from its other devices.");
         say!("Until then, what was withdrawn or retracted after the backup is shared again. Check: rockpool uploads");
+        say!("No folder is followed any more. To go on with one, send it again with --follow.");
         if let Some(name) = &login_name {
             say!("If the login has ended since the backup, run: rockpool login {}", print::sanitize_line(name));
         }

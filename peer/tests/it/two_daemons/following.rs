@@ -192,6 +192,7 @@ async fn file_that_returns_replaces_its_unedited_backup() {
     wait_until(async || has_arrived("2 (1)").await && !to.join("1 (1)").exists()).await;
     assert_eq!(list_files(&to), ["1=new", "2=edit", "2 (1)=again", "3=three"]);
     wait_until(async || bob.run(&["trash", "show", "1"]).await.1.contains("camera/1")).await;
+    wait_until(async || bob.run(&["status"]).await.1.contains("2 (1), since another file")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -272,4 +273,36 @@ async fn withdrawal_elsewhere_ends_an_unheard_version_but_not_another_send() {
     bob.reopen(&hub).await;
     wait_until(async || bob.offers().await.iter().all(|it| it.id == plain)).await;
     assert_eq!(phone.offers().await.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_devices_keep_a_copy_current_and_withdraw_the_versions_that_they_forgot() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = open_pair(&hub).await;
+    let copy_store = async |device: &mut TestDevice, from, to| {
+        device.close().await;
+        fs::copy(device.folder().join(from), device.folder().join(to)).unwrap();
+        device.reopen(&hub).await;
+    };
+    write_files(ann.folder(), &[("notes", "1")]);
+    let offer = ann.send_to(&bob, &["notes", "--follow"]).await;
+    bob.expect(&["get", &offer, "--to", "in"], 0, &[]).await;
+    copy_store(&mut ann, "home/store.redb", "old").await;
+    for text in ["22", "333"] {
+        let old = bob.offers().await.remove(0).id;
+        change(&mut ann, &hub, &[("notes", text)]).await;
+        wait_until(async || bob.offers().await.iter().all(|it| it.id != old)).await;
+        if text == "22" {
+            // As after a restore of Bob's device, the file is ahead of its record.
+            write_files(bob.folder(), &[("in/notes", text)]);
+        }
+        bob.expect(&["get", "notes", "--to", "in", "--replace"], 0, &[]).await;
+        assert_eq!(list_files(&bob.folder().join("in")), [format!("notes={text}")]);
+    }
+    bob.close().await;
+    bob.expect(&["pool", "ls", "--local"], 0, &["3 offers"]).await;
+    copy_store(&mut ann, "old", "home/store.redb").await;
+    ann.send_request(Request::Withdraw { offer }).await.unwrap();
+    bob.reopen(&hub).await;
+    wait_until(async || bob.offers().await.is_empty()).await;
 }

@@ -179,11 +179,11 @@ impl Play<'_> {
         {
             self.end_post(device, number);
         }
+        let senders = self.model.offers().filter(|(.., files)| is_it(files));
+        let senders = Vec::from_iter(senders.map(|(_, post, _)| (post.device, offer.name.clone(), device)));
+        self.model.withdrawals.extend(senders);
+        self.end_unheard_versions();
         let request = if choice < 80 {
-            let senders = self.model.offers().filter(|(_, post, files)| is_it(files) && post.device != device);
-            let senders = Vec::from_iter(senders.map(|(_, post, _)| (post.device, offer.name.clone(), device)));
-            self.model.withdrawn_elsewhere.extend(senders);
-            self.end_unheard_versions();
             json!({ "kind": "withdraw", "offer": offer.id })
         } else {
             json!({ "kind": "retract", "message": offer.marks.message })
@@ -193,7 +193,10 @@ impl Play<'_> {
 
     /// A withdrawal may end what following sends until its device hears of that.
     fn end_unheard_versions(&mut self) {
-        for (sender, name, by) in self.model.withdrawn_elsewhere.clone() {
+        for (sender, name, by) in self.model.withdrawals.clone() {
+            if sender == by && !self.model.devices[by].was_rolled_back {
+                continue;
+            }
             let versions = self
                 .model
                 .offers()
