@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rockpool_device::pool::EarlierDownload;
+use rockpool_peer_core::Root;
 use rockpool_peer_core::downloads::{DownloadRecord, FileState, Reused};
 use rockpool_peer_core::transfer::{GroupSet, ItemProgress, LocalCopy, useful_base};
-use rockpool_peer_core::{Item, Root};
 
 use crate::files::{DiskError, Download, Source, SourceFile};
 use crate::store::decode_locations;
@@ -59,7 +59,7 @@ pub(super) fn reuse<'a>(
         files.manifest().file(at).into_iter().for_each(|content| filling.missing.entry(content).or_default().push(at));
     }
     for old in replaced {
-        old.map(|(record, old_files)| filling.take_over(record, &old_files, states))?;
+        old.map(|(record, old_files)| filling.take_over(record, &old_files))?;
     }
     for file in copies.iter().filter_map(HeldCopy::file) {
         filling.copy(&file.path, Some((file.stamp.size_bytes, file.root)));
@@ -81,21 +81,12 @@ struct Filling<'a> {
 }
 
 impl Filling<'_> {
-    fn take_over(&mut self, old: &DownloadRecord, old_files: &Download, states: &[FileState]) {
+    fn take_over(&mut self, old: &DownloadRecord, old_files: &Download) {
         let (manifest, old_manifest) = (self.files.manifest(), old_files.manifest());
-        let locations = std::cell::LazyCell::new(|| decode_locations(&old.placement));
-        let has_offered_name = |at: u32, item: &Item| {
-            let stored = locations.get(at as usize).zip(item.path.last());
-            stored.is_some_and(|(it, name)| {
-                it.path().file_name().is_some_and(|it| it.as_encoded_bytes() == name.as_bytes())
-            })
-        };
         for (old_position, item) in (0..).zip(old_manifest.items()) {
             let Some(content) = old_manifest.file(old_position) else { continue };
             if let Ok(position) = manifest.items().binary_search_by(|it| it.path.cmp(&item.path))
-                // After a restore, the files may be ahead of their record.
-                && (manifest.file(position as u32) == Some(content)
- || (states[position] == FileState::Complete && !self.files.is_skipped(position as u32) && has_offered_name(old_position, item)))
+                && manifest.file(position as u32) == Some(content)
                 && old.placement.may_delete(old_position)
             {
                 self.reused.inherited.insert(position as u32);

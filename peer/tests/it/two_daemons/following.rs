@@ -276,7 +276,7 @@ async fn withdrawal_elsewhere_ends_an_unheard_version_but_not_another_send() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restored_devices_keep_a_copy_current_and_withdraw_the_versions_that_they_forgot() {
+async fn adopted_edit_stays_the_users_and_a_restored_device_withdraws_the_versions_that_it_forgot() {
     let hub = Hub::start().await;
     let (mut ann, mut bob) = open_pair(&hub).await;
     let copy_store = async |device: &mut TestDevice, from, to| {
@@ -293,11 +293,11 @@ async fn restored_devices_keep_a_copy_current_and_withdraw_the_versions_that_the
         change(&mut ann, &hub, &[("notes", text)]).await;
         wait_until(async || bob.offers().await.iter().all(|it| it.id != old)).await;
         if text == "22" {
-            // As after a restore of Bob's device, the file is ahead of its record.
+            // Bob's edit equals the new version.
             write_files(bob.folder(), &[("in/notes", text)]);
         }
         bob.expect(&["get", "notes", "--to", "in", "--replace"], 0, &[]).await;
-        assert_eq!(list_files(&bob.folder().join("in")), [format!("notes={text}")]);
+        assert_eq!(fs::read_to_string(bob.folder().join("in/notes")).unwrap(), "22");
     }
     bob.close().await;
     bob.expect(&["pool", "ls", "--local"], 0, &["3 offers"]).await;
