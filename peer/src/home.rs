@@ -27,7 +27,6 @@
 //!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
 //!     POOL.checked           how far the weekly reading of a mirror has come
 //!     devices/POOL/          the home of a further device that mirrors that pool
-//!     withdrawals.json       withdrawn offers whose later versions must end too
 //!     following.json         the offers whose changes go out unasked
 //!     trash/                 files that were replaced or removed
 //!     daemon.lock            held by the process that has a pool open

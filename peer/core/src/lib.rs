@@ -70,6 +70,8 @@ pub use common::record::{Record, Table, View};
 pub use common::rng::Seed;
 pub use common::time::{Now, Time};
 #[doc(hidden)]
+pub use entry::WithdrawalCause;
+#[doc(hidden)]
 pub use entry::handover::{Setting, Settings};
 pub use entry::{Body, EntryId, FileOffer, Kind, OrderKey, Removal, StoredEntry, Text};
 pub use entry::{Edit, EntryRange, OfferPreview, PreviewError, Reaction, Recipient, Stroke, Whisper};

@@ -166,7 +166,8 @@ impl PoolDaemon {
         let mut following = self.open.wanted_following(&caller);
         following.iter_mut().for_each(|it| it.ignore_hash.clone_from(&content.ignore_hash));
         let mut existing = self.open.offered_already(&caller, root, to);
-        if existing.is_some() && following.is_some() && !content.is_relocated {
+        let has_record = |id| self.storage.own_offers.contains_key(&id);
+        if existing.is_some_and(|id| !has_record(id) || (following.is_some() && !content.is_relocated)) {
             // An offer of the same content from other paths stays as it is.
             let paths = offers::top_paths(&content.manifest, &content.source);
             let public =

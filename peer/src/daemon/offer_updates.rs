@@ -292,11 +292,14 @@ impl PoolDaemon {
         let has_words =
             |id| log.whisper_info(id).is_some() && (log.offer_preview(directory, id).is_some() || has_caption(id));
         pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some() && !has_words(*id));
+        let withdrawals = self
+            .open
+            .withdrawals_for(&pending.caller, &pending.replaces, |id| self.storage.own_offers.contains_key(id));
         // Register the source before announcing the offer, since a request may arrive immediately.
         self.storage.unreadable.remove(&pending.own.root);
         self.storage.sources.share(pending.own.root, pending.own.source.clone());
         let command = self.open.ask(command);
-        pending.replaces.iter().for_each(|old| self.open.submit(Command::Withdraw(*old), Caller::nobody()));
+        withdrawals.into_iter().for_each(|it| self.open.submit(it, Caller::nobody()));
         self.pending_offers.insert(command, pending);
     }
 

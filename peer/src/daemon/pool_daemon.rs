@@ -80,7 +80,6 @@ impl PoolDaemon {
         self.check_mirrored_content();
         self.erase_trashed_offers();
         self.erase_piped_copies();
-        self.open.withdraw_unheard_versions();
         if self.storage.ticks.is_multiple_of(1 + self.storage.own_offers.len() / SWEPT_OFFERS_PER_TICK) {
             self.storage.remove_unused_spools();
         }
@@ -95,7 +94,6 @@ impl PoolDaemon {
 
     /// The mirror goes first, so that it has a copy of its own of what is accepted.
     fn start_automatic_downloads(&mut self) {
-        self.open.withdraw_unheard_versions();
         self.update_mirror();
         self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
     }

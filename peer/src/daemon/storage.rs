@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_device::pool::view;
+use rockpool_device::pool::transfers;
 use rockpool_peer_core::{EntryId, Manifest, Peer, Root};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{AccountId, PoolId};
@@ -91,16 +91,8 @@ impl Storage {
 
     /// Gives their new ids to the offers that were written again after a rollback of the store.
     pub(super) fn follow_replaced_offers(&mut self, peer: &Peer) {
-        let has_id = |id: &EntryId, root| peer.log().offer(*id).is_some_and(|offer| offer.manifest_root == root);
-        let mut moves: Vec<(EntryId, EntryId)> = Vec::new();
-        for (old, own) in self.own_offers.iter().filter(|(id, own)| !has_id(id, own.root)) {
-            let is_free = |new: &EntryId| {
-                self.own_offers.get(new).is_none_or(|other| other.root != own.root)
-                    && moves.iter().all(|it| it.1 != *new)
-            };
-            let new = view::own_offers_of(peer, own.root).into_iter().find(is_free);
-            moves.extend(new.map(|new| (*old, new)));
-        }
+        let roots = self.own_offers.iter().map(|(id, own)| (*id, own.root));
+        let moves = transfers::moved_offers(peer, roots, |id| self.own_offers.get(&id).map(|own| own.root));
         if moves.is_empty() {
             return;
         }
@@ -116,8 +108,10 @@ impl Storage {
     }
 
     pub(super) fn on_offer_withdrawn(&mut self, peer: &Peer, id: EntryId) {
-        // After a rollback, an offer that waits for its new id may share the old one with an offer of other content.
-        if self.own_offers.get(&id).zip(peer.log().offer(id)).is_some_and(|(own, it)| own.root != it.manifest_root) {
+        // After a rollback, an offer that waits for its new id may share the old one with another offer.
+        if peer.log().is_displaced(id)
+            || self.own_offers.get(&id).zip(peer.log().offer(id)).is_some_and(|(own, it)| own.root != it.manifest_root)
+        {
             return;
         }
         if let Some(own) = self.own_offers.remove(&id) {

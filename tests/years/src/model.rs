@@ -69,7 +69,7 @@ pub(crate) struct Files {
     /// Unknown if the sender got no answer, and for the versions of a followed offer.
     pub(crate) id: Option<String>,
     pub(crate) is_followed: bool,
-    /// Whether it was sent with `--follow`, or is a version of such an offer.
+    /// Whether following has made it, or had made an equal one when it was sent.
     pub(crate) is_from_following: bool,
     /// The file name that the sender has left out.
     pub(crate) excluded: Option<&'static str>,

@@ -141,6 +141,9 @@ pub enum TransferCommand {
     /// Write an empty entry if ending this offer now would mark an unrelated one as its next version.
     #[doc(hidden)]
     EndVersions(crate::EntryId),
+    /// Like [`Command::Withdraw`], and say why. A new version must have been offered just before.
+    #[doc(hidden)]
+    Withdraw(crate::EntryId, crate::WithdrawalCause),
 }
 
 /// A command of the speaker in a live broadcast. Each is answered with [`Reply::Done`](crate::Reply::Done).

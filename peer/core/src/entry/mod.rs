@@ -15,6 +15,7 @@
 mod amendment;
 mod body;
 pub(crate) mod clock;
+mod ending;
 pub(crate) mod envelope;
 mod error;
 pub(crate) mod handover;
@@ -38,6 +39,9 @@ pub use self::amendment::{Edit, Reaction};
 pub use self::body::{Body, FileOffer, Kind, LastEntry, Recipient, Removal, Text, Whisper};
 pub use self::clock::HybridTime;
 use self::clock::{SignedTimes, display_time_ms, sort_time};
+pub(crate) use self::ending::Ending;
+#[doc(hidden)]
+pub use self::ending::WithdrawalCause;
 pub use self::error::EntryError;
 pub use self::id::{EntryHash, EntryId};
 pub use self::preview::{OfferPreview, PreviewError};
@@ -182,7 +186,7 @@ impl StoredEntry {
         mut header: Header,
         mut body: Body,
         key: Option<&Key>,
-        Lineage { follows_format_1, replaces, target_hash, handover }: Lineage,
+        Lineage { follows_format_1, replaces, target_hash, handover, ending }: Lineage,
     ) -> StoredEntry {
         let format = if follows_format_1 { Format::FirstOfTwo } else { Format::Two };
         if follows_format_1 {
@@ -196,7 +200,8 @@ impl StoredEntry {
             _ => {}
         }
         let salt = salt(keys, pool, counter, header.time);
-        let message = [handover.as_deref().unwrap_or(&body.encode()), &TargetField::write(target_hash)].concat();
+        let trailer = ending.map_or_else(|| TargetField::write(target_hash), Ending::write);
+        let message = [handover.as_deref().unwrap_or(&body.encode()), &trailer].concat();
         let body_bytes = match key.filter(|_| !kind.is_control_entry()) {
             Some(key) => {
                 // A store restored from a backup may reuse a counter and a time, so the nonce also depends on the
@@ -370,6 +375,11 @@ impl StoredEntry {
     #[doc(hidden)]
     pub fn is_replacement(&self) -> bool {
         !self.replaces.is_empty()
+    }
+
+    /// Returns what a withdrawal says of its cause.
+    pub(crate) fn ending(&self) -> Option<Ending> {
+        Ending::read(self.kind, self.body_bytes.get(SALT_BYTES..)?)
     }
 
     /// Converts to the wire type without copying header or body.

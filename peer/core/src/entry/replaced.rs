@@ -40,6 +40,7 @@ pub(crate) struct Lineage {
     pub(crate) target_hash: Option<EntryHash>,
     /// The envelope with which it hands over keys, in place of a body.
     pub(crate) handover: Option<bytes::Bytes>,
+    pub(crate) ending: Option<super::Ending>,
 }
 
 /// The field that follows a retraction, edit or reaction in the same bytes. Earlier releases skip it.

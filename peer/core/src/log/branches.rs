@@ -108,6 +108,7 @@ impl MessageLog {
             }
         }
         if let Some((last, _)) = discarded.last() {
+            self.endings.retain(|(offer, by), _| offer.device != device || *by < first);
             self.disk.remove_entries(device, first, *last);
             self.reindex_strokes(directory, device);
         }
@@ -137,6 +138,12 @@ impl MessageLog {
     /// Returns whether entries of ours wait for [`MessageLog::replace_displaced`]. Nothing else may be appended before.
     pub(crate) fn has_displaced(&self) -> bool {
         !self.displaced.is_empty()
+    }
+
+    /// Returns whether an entry of ours that had this id waits to be written again.
+    #[doc(hidden)]
+    pub fn is_displaced(&self, id: EntryId) -> bool {
+        self.displaced.has_id(id)
     }
 
     /// Returns how often our chain was cut back since startup. Each time, its counters are used again.
@@ -260,7 +267,13 @@ impl MessageLog {
         let inherited = original.replaces.iter().copied().filter(|it| !chain.contains(it.counter, it.hash));
         let replaces = [replaced].into_iter().chain(inherited).take(ENTRIES_REPLACED_MAX).collect();
         let target_hash = original.target_hash.filter(|_| body != Body::Later);
-        let lineage = Lineage { follows_format_1: chain.ends_in_format_1(), replaces, target_hash, handover: None };
+        let lineage = Lineage {
+            follows_format_1: chain.ends_in_format_1(),
+            replaces,
+            target_hash,
+            handover: None,
+            ending: original.ending().filter(|_| body != Body::Later),
+        };
         let key = self.keys.get_key_value(&Epoch(original.header.group_epoch)).or(self.keys.last_key_value());
         let header = Header {
             previous: Some(chain.last().map_or(EntryHash([0; 32]), |last| last.hash)),

@@ -58,6 +58,10 @@ pub(super) struct DisplacedQueue {
 }
 
 impl DisplacedQueue {
+    pub(super) fn has_id(&self, id: crate::EntryId) -> bool {
+        self.entries.iter().any(|it| it.entry.id == id)
+    }
+
     pub(super) fn load(pool: PoolId, view: &dyn View) -> DisplacedQueue {
         let mut entries = Vec::new();
         view.scan(Table::Bodies, &KEY_PREFIX, &mut |key, value| {

@@ -27,7 +27,7 @@ impl MessageLog {
         wall_ms: u64,
         envelope: Bytes,
     ) -> Arc<StoredEntry> {
-        let entry = self.append_content(keys, directory, wall_ms, Body::Later, Some(envelope));
+        let entry = self.append_content(keys, directory, wall_ms, Body::Later, Some(envelope), None);
         self.index_handover(directory, &entry);
         entry
     }

@@ -55,6 +55,7 @@ mod stored_index;
 mod stroke_index;
 pub(crate) mod sync;
 mod undo;
+mod versions;
 mod vouch;
 pub(crate) mod whisper_keys;
 
@@ -83,6 +84,7 @@ use crate::common::record::Record;
 use crate::entry::clock::{AHEAD_MS_MAX, HybridClock, HybridTime};
 use crate::entry::{
     Body, EntryHash, EntryId, EntryRange, Format, Header, Kind, LastEntry, Lineage, OrderKey, Removal, StoredEntry,
+    WithdrawalCause,
 };
 use crate::roster::{Directory, RemovalClaim};
 use rockpool_trust::identity::DeviceKeys;
@@ -131,6 +133,7 @@ pub struct MessageLog {
     retractions: BTreeMap<EntryId, BTreeSet<EntryId>>,
     /// Offer -> its first withdrawal.
     withdrawn: BTreeMap<EntryId, EntryId>,
+    endings: versions::Endings,
     /// Departed device -> vouching entry -> the last entry that it declares genuine.
     vouched: BTreeMap<DeviceId, BTreeMap<EntryId, LastEntry>>,
     late: late_entries::LateEntries,
@@ -193,16 +196,18 @@ impl MessageLog {
         wall_ms: u64,
         body: Body,
     ) -> Arc<StoredEntry> {
-        self.append_content(keys, directory, wall_ms, body, None)
+        self.append_content(keys, directory, wall_ms, body, None, None)
     }
 
-    fn append_content(
+    /// Like [`MessageLog::append`], with what a body cannot hold.
+    pub(crate) fn append_content(
         &mut self,
         keys: &DeviceKeys,
         directory: &Directory,
         wall_ms: u64,
         body: Body,
         handover: Option<bytes::Bytes>,
+        cause: Option<WithdrawalCause>,
     ) -> Arc<StoredEntry> {
         let ClockDoubt { agreed_ms, true_ms, earliest_ms, .. } = self.clock_doubt;
         let better_ms = agreed_ms.or(true_ms.filter(|_| self.has_retention()));
@@ -223,8 +228,13 @@ impl MessageLog {
         let (time, heard) = (self.clock.next_timestamp(wall_ms), self.clock.newest_observed());
         let (group_epoch, key) = self.keys.last_key_value().map_or((0, None), |(epoch, key)| (epoch.0, Some(key)));
         let header = Header { previous, time, wall_ms, heard, first_kept, group_epoch, ..Header::default() };
-        let lineage =
-            Lineage { follows_format_1, replaces: Vec::new(), target_hash: self.target_hash_for(&body), handover };
+        let lineage = Lineage {
+            follows_format_1,
+            replaces: Vec::new(),
+            target_hash: self.target_hash_for(&body),
+            handover,
+            ending: cause.map(|cause| self.ending_for(cause)),
+        };
         let entry = StoredEntry::write_sealed(keys, self.pool, counter, header, body, key, lineage);
         self.push(directory, entry, wall_ms)
     }
@@ -467,6 +477,7 @@ impl MessageLog {
                 }) {
                     self.withdrawn.insert(offer, id);
                 }
+                self.endings.extend(entry.ending().map(|ending| ((offer, id.counter), ending)));
             }
             Body::FileOffer(offer) => {
                 self.index_offer(entry, offer, None);

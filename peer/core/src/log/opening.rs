@@ -63,6 +63,7 @@ impl MessageLog {
             undated: BTreeMap::new(),
             retractions: BTreeMap::new(),
             withdrawn: BTreeMap::new(),
+            endings: BTreeMap::new(),
             vouched: BTreeMap::new(),
             offers: offer_index::OfferIndex::default(),
             conversation: ConversationIndex::default(),

@@ -227,17 +227,6 @@ impl MessageLog {
         is_gone || self.has_withdrawal(id) || self.is_retracted(directory, id)
     }
 
-    /// Returns the pool-wide offer that directly precedes the withdrawal of `offer`, which is how a version is marked.
-    #[doc(hidden)]
-    pub fn offer_before_withdrawal(&self, offer: EntryId) -> Option<EntryId> {
-        let withdrawal = self.withdrawn.get(&offer).filter(|by| !self.is_late(**by))?;
-        let mut earlier =
-            (offer.counter.checked_add(1)?..withdrawal.counter).rev().map(|counter| EntryId { counter, ..offer });
-        earlier
-            .find(|id| self.kind(*id) != Some(Kind::FileWithdraw))
-            .filter(|id| self.kind(*id) == Some(Kind::FileOffer))
-    }
-
     /// Returns an entry's sort key in the log's order.
     pub fn place(&self, id: EntryId) -> Option<OrderKey> {
         Some(OrderKey { time: self.chains.get(&id.device)?.summary_at(id.counter)?.place, id })

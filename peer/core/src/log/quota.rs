@@ -74,6 +74,7 @@ impl MessageLog {
         let is_here = |id: &EntryId| chains.get(&id.device).is_some_and(|chain| chain.summary_at(id.counter).is_some());
         self.ahead.retain(|(_, id)| is_here(id));
         self.withdrawn.retain(|id, _| id.device != device || is_here(id));
+        self.endings.retain(|(id, by), _| id.device != device || is_here(&EntryId { counter: *by, ..*id }));
         self.retractions.retain(|id, by| {
             by.retain(|by| by.device != device || is_here(id));
             // One deleted retraction is as good as many.

@@ -145,7 +145,8 @@ impl MessageLog {
 
     /// Returns the new ids of the entries that had this one. Unlike the records, they are known after the store was
     /// lost, or an earlier release discarded the branch.
-    fn replacements(&self, id: EntryId) -> impl Iterator<Item = EntryId> {
+    #[doc(hidden)]
+    pub fn replacements(&self, id: EntryId) -> impl Iterator<Item = EntryId> {
         let counters = self.chains.get(&id.device).into_iter().flat_map(move |chain| chain.replacements_at(id.counter));
         counters.map(move |counter| EntryId { counter, ..id })
     }

@@ -276,6 +276,12 @@ impl Peer {
         self.write_queue.has_heard_heads()
     }
 
+    /// Returns whether entries of this device are queued or not yet durable.
+    #[doc(hidden)]
+    pub fn has_unwritten_entries(&self) -> bool {
+        self.write_queue.has_drafts() || self.log.have_of(self.device_id()) < self.log.chain_length(self.device_id())
+    }
+
     /// Returns whether this device has all of its chain that its neighbours and the mailbox have; `None` if none has said.
     #[doc(hidden)]
     pub fn is_own_chain_whole(&self) -> Option<bool> {
@@ -323,7 +329,9 @@ impl Peer {
             return None;
         }
         let withdrawal = (offer.counter.checked_add(2)?..=self.log.have_of(offer.device)).find(|at| ends_it(*at))?;
-        self.log.version_before(offer, withdrawal)
+        // After a rollback, a withdrawal may be written again behind an unrelated offer.
+        let is_final = self.log.entry(id(withdrawal))?.ending().is_some_and(|it| it.next.is_none());
+        self.log.version_before(offer, withdrawal).filter(|_| !is_final)
     }
 
     /// Returns the modification times of the items of served or downloading content, in nanoseconds since 1970 UTC.

@@ -25,7 +25,7 @@ use crate::api::output::{Output, Refusal};
 use crate::common::local_device::LocalDevice;
 use crate::common::record::Record;
 use crate::common::time::{Now, Time};
-use crate::entry::{Body, EntryId, Kind, StoredEntry};
+use crate::entry::{Body, EntryId, Kind, StoredEntry, WithdrawalCause};
 use crate::log::MessageLog;
 use crate::log::sync::LogSync;
 use crate::network::overlay::Overlay;
@@ -57,6 +57,7 @@ pub(super) struct Draft {
     pub(super) body: Body,
     /// The manifest to start serving, if the entry is a file offer.
     pub(super) manifest: Option<Arc<Manifest>>,
+    pub(super) cause: Option<WithdrawalCause>,
 }
 
 /// One of our entries, with the command to answer once it is durable.
@@ -130,7 +131,7 @@ impl WriteQueue {
 
     /// Queues an entry. The command, if any, is answered once the entry is durable.
     pub(super) fn push(&mut self, command: Option<CommandId>, body: Body) -> Result<(), Refusal> {
-        self.push_draft(Draft { command, body, manifest: None })
+        self.push_draft(Draft { command, body, manifest: None, cause: None })
     }
 
     pub(super) fn push_draft(&mut self, draft: Draft) -> Result<(), Refusal> {
@@ -239,12 +240,13 @@ impl WriteQueue {
         ctx: &mut WriteContext<'_>,
         command: Option<CommandId>,
         body: Body,
+        cause: Option<WithdrawalCause>,
     ) -> Option<Arc<StoredEntry>> {
         self.prepare_next_entry(ctx);
         let directory = ctx.membership.directory();
         let encrypted = Conversation { membership: ctx.membership, log: ctx.log }.encrypt_whisper(ctx.local, body);
         let body = encrypted.map_err(|refusal| ctx.outbox.reply(command, Err(refusal))).ok()?;
-        let entry = ctx.log.append(&ctx.local.keys, directory, ctx.now.wall_ms, body);
+        let entry = ctx.log.append_content(&ctx.local.keys, directory, ctx.now.wall_ms, body, None, cause);
         if entry.kind != Kind::Text && !entry.kind.is_board() {
             // Index a whisper, edit or reaction at once, since a retraction may arrive before the entry is durable.
             ctx.log.index_conversation(directory, &entry);
@@ -290,7 +292,12 @@ impl WriteQueue {
             self.appended.push(AppendedEntry { entry, command: None });
         }
         let checkpoint = ctx.log.checkpoint_if_near_quota(directory);
-        self.drafts.extend(checkpoint.into_iter().map(|body| Draft { command: None, body, manifest: None }));
+        self.drafts.extend(checkpoint.into_iter().map(|body| Draft {
+            command: None,
+            body,
+            manifest: None,
+            cause: None,
+        }));
     }
 
     // ---- Persisting --------------------------------------------------------------------------------------------------
@@ -337,7 +344,7 @@ mod tests {
         let ready = queue.take_ready(ctx);
         let count = ready.len();
         for Draft { command, body, .. } in ready {
-            let entry = queue.append(ctx, command, body).unwrap();
+            let entry = queue.append(ctx, command, body, None).unwrap();
             queue.hold_until_durable(AppendedEntry { entry, command });
         }
         count

@@ -21,7 +21,6 @@ mod revoked;
 mod shared_settings;
 pub(crate) mod transfers;
 mod warnings;
-pub(crate) mod withdrawals;
 
 use std::collections::BTreeMap;
 use std::fmt;

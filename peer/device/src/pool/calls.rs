@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rockpool_peer_core::{Command, Recipient, Root, TransferCommand};
+use rockpool_peer_core::{Command, Recipient, Root};
 use rockpool_proto::Epoch;
 use rockpool_trust::Action;
 
@@ -78,15 +78,7 @@ impl OpenPool {
                 caller.answer(conversation::search_history(peer, &search, self.machine.now_ms()))
             }
             Request::Retract { message } => match find_message(peer, &message) {
-                Ok(id) => {
-                    self.record_withdrawal(id);
-                    for version in self.followed_versions(|it| it == id) {
-                        self.submit(Command::Transfer(TransferCommand::EndVersions(version)), Caller::nobody());
-                        self.submit(Command::Retract(version), Caller::nobody());
-                    }
-                    self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
-                    self.submit(Command::Retract(id), caller)
-                }
+                Ok(id) => self.retract_message(id, caller),
                 Err(error) => refused(error),
             },
             Request::History { limit, before } => match before.map(|id| find_message(peer, &id)).transpose() {

@@ -18,6 +18,11 @@ impl OpenPool {
     /// Dispatches a state machine event to subscribers and to callers waiting for a download.
     pub(super) fn dispatch_event(&mut self, event: CoreEvent) {
         self.warn_of_changed_keys();
+        if let CoreEvent::Retracted(id) | CoreEvent::OfferWithdrawn(id) = event
+            && self.peer().directory().same_account(id.device, self.peer().device_id())
+        {
+            self.followed.unheard.is_checked = false;
+        }
         if let CoreEvent::DeviceJoined { device, .. } | CoreEvent::DeviceLeft(device) = event
             && self.machine.peer.is_tab(device)
         {

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use rockpool_peer_core::{Command, EntryId, Peer, TransferCommand};
+use rockpool_peer_core::{EntryId, Peer};
 use rockpool_proto::PoolId;
 use rockpool_trust::EntryPin;
 
@@ -14,16 +14,13 @@ use super::open::OpenPool;
 use crate::api::{ApiError, CaptionedOffer};
 use crate::home::Home;
 use crate::home::followed::{Following, Followings};
-use crate::home::withdrawals::Withdrawal;
 
 /// Of more versions, the first and the newest are remembered.
 const VERSIONS_MAX: usize = 1_000;
 
 pub(super) struct Followed {
     in_pool: Vec<Following>,
-    pub(super) withdrawals: Vec<Withdrawal>,
-    /// Their later versions whose end has been submitted.
-    pub(super) unheard: std::collections::BTreeSet<EntryId>,
+    pub(super) unheard: super::withdrawing::UnheardVersions,
     /// What other devices or the mailbox have last said of this device's chain, since the pool opened.
     is_chain_confirmed: bool,
     /// The requests to follow whose files are being hashed.
@@ -35,7 +32,6 @@ impl Followed {
         Ok(Followed {
             in_pool: home.followings()?.remove(&pool.to_string()).unwrap_or_default(),
             is_chain_confirmed: false,
-            withdrawals: home.withdrawals(),
             unheard: Default::default(),
             requests: Vec::new(),
         })
@@ -192,7 +188,7 @@ impl OpenPool {
         })
     }
 
-    /// Withdraws the versions that this device made before it heard that an earlier one was retracted elsewhere.
+    /// Withdraws a followed offer if an earlier version was retracted elsewhere. The log does not link whispered versions.
     #[doc(hidden)]
     pub fn end_retracted_followings(&mut self) {
         let peer = self.peer();
@@ -200,8 +196,7 @@ impl OpenPool {
             |it: &&Following| it.version_ids(peer).any(|id| peer.log().is_retracted_by_others(peer.directory(), id));
         let open = self.followed.in_pool.iter().filter(is_retracted).filter_map(|it| it.open_version(peer));
         for id in Vec::from_iter(open.filter(|id| peer.serves_offer(*id))) {
-            self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
-            self.submit(Command::Withdraw(id), Caller::nobody());
+            self.withdraw(id, Caller::nobody());
         }
     }
 

@@ -310,6 +310,9 @@ impl OpenPool {
 
     /// Returns the next action for the driver.
     pub fn poll_work(&mut self) -> Option<Work> {
+        if self.work.is_empty() {
+            self.end_unheard_versions();
+        }
         self.work.pop_front()
     }
 

@@ -159,6 +159,28 @@ pub fn offered_already(peer: &Peer, root: Root, to: Option<Recipient>) -> Option
     view::own_offers_of(peer, root).into_iter().find(|id| to.is_none() && peer.serves_offer(*id) && is_for_all(*id))
 }
 
+/// Returns the old and new ids of the own offers that were written again after a rollback. `roots` has the offers whose
+/// files the driver knows.
+#[doc(hidden)]
+pub fn moved_offers(
+    peer: &Peer,
+    roots: impl Iterator<Item = (EntryId, Root)>,
+    root_at: impl Fn(EntryId) -> Option<Root>,
+) -> Vec<(EntryId, EntryId)> {
+    let (log, mut moves) = (peer.log(), Vec::<(EntryId, EntryId)>::new());
+    for (old, root) in roots.filter(|(id, _)| !log.is_displaced(*id)) {
+        let is_free = |new: &EntryId| root_at(*new) != Some(root) && moves.iter().all(|it| it.1 != *new);
+        // The adopted branch may offer the same content, even under the same id.
+        let replacement =
+            log.replacements(old).filter(is_free).find(|new| peer.open_offers_of(root).any(|it| it == *new));
+        let has_id = log.offer(old).is_some_and(|offer| offer.manifest_root == root);
+        let equal = || view::own_offers_of(peer, root).into_iter().find(is_free);
+        let new = if has_id { replacement } else { replacement.or_else(equal) };
+        moves.extend(new.map(|new| (old, new)));
+    }
+    moves
+}
+
 /// Returns the view of the offer in a log entry.
 pub fn offer_at(peer: &Peer, id: EntryId, now_ms: u64) -> Result<OfferView, ApiError> {
     let offer =

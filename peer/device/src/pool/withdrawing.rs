@@ -1,45 +1,26 @@
 //! Withdraws offers. That covers the versions which following has made elsewhere, or before this device was restored.
 
-use rockpool_peer_core::{Command, EntryId, Kind, Peer, Root, TransferCommand};
-use rockpool_proto::DeviceId;
+use std::collections::BTreeSet;
+
+use rockpool_peer_core::{Command, EntryId, TransferCommand, WithdrawalCause};
 use rockpool_trust::EntryPin;
 
 use super::caller::Caller;
 use super::open::OpenPool;
 use super::{offer_versions, view};
 use crate::api::{ApiError, ErrorCode};
-use crate::home::withdrawals::Withdrawal;
 
-fn find_entry(peer: &Peer, Withdrawal { device, counter, hash, .. }: &Withdrawal) -> Option<EntryId> {
-    let (device, hash) =
-        (DeviceId(hex::decode(device).ok()?.try_into().ok()?), hex::decode(hash).ok()?.try_into().ok()?);
-    peer.log().find_pinned(EntryPin { device, counter: *counter, hash })
-}
+/// The most versions that are ended at a time, which leaves room in the write queue.
+const BATCH_VERSIONS: usize = 32;
 
-fn name_hash(peer: &Peer, id: EntryId) -> Option<String> {
-    Some(Root::of(peer.log().offer(id)?.name.as_bytes()).to_string())
-}
-
-/// Returns the open version that following has made of a withdrawn offer. Any other `send` has a preview.
-fn unheard_version(peer: &Peer, withdrawal: &Withdrawal) -> Option<EntryId> {
-    let (log, directory, offer) = (peer.log(), peer.directory(), find_entry(peer, withdrawal)?);
-    let first = log
-        .offer_before_withdrawal(offer)
-        .filter(|_| offer.device == peer.device_id() || log.is_retracted(directory, offer));
-    let versions = std::iter::successors(first, |id| log.offer_before_withdrawal(*id));
-    let newest = versions
-        .take_while(|id| {
-            name_hash(peer, *id).is_some_and(|it| it == withdrawal.name_hash)
-                && log.offer_preview(directory, *id).is_none()
-        })
-        .last();
-    newest.filter(|id| !log.is_withdrawn(directory, *id))
-}
-
-/// Only an offer's own device can write a withdrawal, but any device of its account can retract it.
-fn ending(peer: &Peer, id: EntryId) -> [Command; 2] {
-    let end = if id.device == peer.device_id() { Command::Withdraw(id) } else { Command::Retract(id) };
-    [Command::Transfer(TransferCommand::EndVersions(id)), end]
+#[derive(Default)]
+pub(super) struct UnheardVersions {
+    /// Whether nothing has ended since the log was last searched for them.
+    pub(super) is_checked: bool,
+    /// Those that are to end, the most urgent last, and whether by a retraction.
+    due: Vec<(EntryPin, bool)>,
+    /// The hashes of all that have been due, so that an end without effect is not repeated.
+    found: BTreeSet<([u8; 32], bool)>,
 }
 
 impl OpenPool {
@@ -68,40 +49,87 @@ impl OpenPool {
         own.retain(|(id, it)| {
             it.manifest_root == root && (id.device == me || peer.directory().same_account(id.device, me))
         });
-        let ids = Vec::from_iter(own.iter().map(|it| it.0));
-        let mut commands = Vec::from_iter(ids.iter().flat_map(|id| ending(peer, *id)));
-        let Some(last) = commands.pop() else {
+        let mut ids = Vec::from_iter(own.iter().map(|it| it.0));
+        let Some(last) = ids.pop() else {
             let why = "it is somebody else's offer: only its author can withdraw it";
             return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));
         };
-        ids.into_iter().for_each(|id| self.record_withdrawal(id));
-        commands.into_iter().for_each(|command| self.submit(command, Caller::nobody()));
-        self.submit(last, caller);
+        ids.into_iter().for_each(|id| self.withdraw(id, Caller::nobody()));
+        self.withdraw(last, caller);
     }
 
-    /// Call before ending an entry. Records it if it is an open offer of the user's that may be followed.
-    pub(super) fn record_withdrawal(&mut self, id: EntryId) {
-        let (log, directory, me) = (self.peer().log(), self.peer().directory(), self.peer().device_id());
-        let may_have_versions = log.kind(id) == Some(Kind::FileOffer)
-            && (id.device == me || directory.same_account(id.device, me))
-            && !log.is_withdrawn(directory, id)
-            && log.offer_preview(directory, id) != Some(Default::default());
-        let Some(EntryPin { device, counter, hash }) = log.pin_of(id).filter(|_| may_have_versions) else { return };
-        let name_hash = name_hash(self.peer(), id).unwrap_or_default();
-        let withdrawal = Withdrawal { device: hex::encode(device.0), counter, hash: hex::encode(hash), name_hash };
-        self.followed.withdrawals.push(withdrawal.clone());
-        if let Err(error) = self.home.add_withdrawal(withdrawal) {
-            self.warn(format!("the withdrawal may miss a newer version: {error}"));
+    /// Only an offer's own device can write a withdrawal, but any device of its account can retract it.
+    pub(super) fn withdraw(&mut self, id: EntryId, caller: Caller) {
+        if id.device != self.peer().device_id() {
+            return self.retract(id, caller);
         }
+        self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
+        self.submit(Command::Transfer(TransferCommand::Withdraw(id, WithdrawalCause::Final)), caller);
     }
 
-    /// Withdraws the versions that have arrived since their offer was withdrawn here. Their own device may never return.
+    /// Returns the withdrawals that make the caller's offer a new version of these. Following has no caller, and names the
+    /// followed offer first.
     #[doc(hidden)]
-    pub fn withdraw_unheard_versions(&mut self) {
-        for id in Vec::from_iter(self.followed.withdrawals.iter().filter_map(|it| unheard_version(self.peer(), it))) {
-            if self.may_make_versions() && self.followed.unheard.insert(id) {
-                self.record_withdrawal(id);
-                ending(self.peer(), id).into_iter().for_each(|command| self.submit(command, Caller::nobody()));
+    pub fn withdrawals_for(
+        &self,
+        caller: &Caller,
+        replaced: &[EntryId],
+        has_files: impl Fn(&EntryId) -> bool,
+    ) -> Vec<Command> {
+        let (peer, log) = (self.peer(), self.peer().log());
+        let is_public = |id: &EntryId| log.whisper_info(*id).is_none();
+        // A version that was forgotten in a restore and sent again is open twice.
+        let offers = replaced.iter().copied().filter(is_public).filter_map(|id| log.offer(id));
+        let forgotten = offers
+            .flat_map(|offer| view::own_offers_of(peer, offer.manifest_root))
+            .filter(|id| is_public(id) && !has_files(id) && log.offer_preview(peer.directory(), *id).is_none());
+        let withdraw = |old: EntryId| {
+            let is_followed = caller.is_nobody() && replaced.first() == Some(&old);
+            let cause = if is_followed { WithdrawalCause::Followed } else { WithdrawalCause::Resent };
+            Command::Transfer(TransferCommand::Withdraw(old, cause))
+        };
+        replaced.iter().copied().chain(BTreeSet::from_iter(forgotten)).map(withdraw).collect()
+    }
+
+    fn retract(&mut self, id: EntryId, caller: Caller) {
+        self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
+        self.submit(Command::Retract(id), caller);
+    }
+
+    /// Retracts a message. Of the user's followed offer, the later versions go too, newest first.
+    pub(super) fn retract_message(&mut self, id: EntryId, caller: Caller) {
+        let (log, directory) = (self.peer().log(), self.peer().directory());
+        // The log does not link whispered versions. Of the others, the rest follows as if they were unheard.
+        let all = log.with_followed_versions([vec![id], self.followed_versions(|it| it == id)].concat());
+        let most = if log.whisper_info(id).is_some() { usize::MAX } else { BATCH_VERSIONS };
+        let mut versions = Vec::from_iter(all.into_iter().rev().take(most));
+        let is_own = directory.same_account(id.device, self.peer().device_id());
+        versions.retain(|it| is_own && *it != id && !log.is_retracted(directory, *it));
+        versions.into_iter().for_each(|version| self.retract(version, Caller::nobody()));
+        self.retract(id, caller);
+    }
+
+    /// Ends the versions whose offer the user has ended without knowing of them. Their own device may never return.
+    pub(super) fn end_unheard_versions(&mut self) {
+        let UnheardVersions { is_checked, due, .. } = &self.followed.unheard;
+        if (*is_checked && due.is_empty()) || self.peer().has_unwritten_entries() || !self.may_make_versions() {
+            return;
+        }
+        let (log, directory) = (self.machine.peer.log(), self.machine.peer.directory());
+        let UnheardVersions { is_checked, due, found } = &mut self.followed.unheard;
+        if due.is_empty() {
+            let retractions = log.versions_to_retract(directory).into_iter().map(|id| (id, true));
+            let withdrawals = log.versions_to_withdraw(directory).into_iter().map(|id| (id, false));
+            due.extend(retractions.chain(withdrawals).filter_map(|(id, how)| Some((log.pin_of(id)?, how))));
+            due.retain(|(pin, how)| found.insert((pin.hash, *how)));
+            *is_checked = true;
+        }
+        let pending = std::iter::from_fn(|| due.pop()).filter_map(|(pin, how)| Some((log.find_pinned(pin)?, how)));
+        let batch = pending.filter(|(id, _)| !log.is_retracted(directory, *id)).take(BATCH_VERSIONS);
+        for (id, is_retraction) in Vec::from_iter(batch) {
+            match is_retraction {
+                true => self.retract(id, Caller::nobody()),
+                false => self.withdraw(id, Caller::nobody()),
             }
         }
     }

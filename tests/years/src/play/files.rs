@@ -102,7 +102,8 @@ impl Play<'_> {
             let number = self.add_post(device, None)?;
             // The version may be written much later.
             self.model.posts[number].hidden_from.clear();
-            self.model.posts[number].files = Some(model::Files { id: None, is_followed: false, ..files });
+            self.model.posts[number].files =
+                Some(model::Files { id: None, is_followed: false, is_from_following: true, ..files });
         }
         self.end_unheard_versions();
         Ok(())
@@ -140,8 +141,10 @@ impl Play<'_> {
         let earlier =
             self.model.posts.iter_mut().filter(|post| post.device == device).filter_map(|post| post.files.as_mut());
         earlier.filter(|files| files.name == name && id.is_some()).for_each(|files| files.is_followed = false);
+        let is_from_following =
+            self.model.offers().any(|(_, post, it)| post.device == device && it.is_from_following && it.tree == tree);
         self.model.posts[number].files =
-            Some(model::Files { name, tree, id, is_followed, is_from_following: is_followed, excluded });
+            Some(model::Files { name, tree, id, is_followed, is_from_following, excluded });
         self.end_unheard_versions();
         Ok(())
     }

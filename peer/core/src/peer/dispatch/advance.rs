@@ -172,9 +172,9 @@ impl Peer {
         }
         let drafts = self.with_write_queue(WriteQueue::take_ready);
         let has_drafts = !drafts.is_empty();
-        for Draft { command, body, manifest } in drafts {
+        for Draft { command, body, manifest, cause } in drafts {
             if !is_stale_snapshot(&self.membership, &self.log, &body)
-                && let Some(entry) = self.with_write_queue(|queue, ctx| queue.append(ctx, command, body))
+                && let Some(entry) = self.with_write_queue(|queue, ctx| queue.append(ctx, command, body, cause))
             {
                 if let Some(manifest) = manifest {
                     self.with_transfers(|transfers, ctx| transfers.seeding.seed_offer(ctx, entry.id, manifest));

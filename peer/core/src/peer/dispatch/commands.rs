@@ -86,7 +86,7 @@ impl Peer {
                 .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, to, Some(preview)))
                 .map(later),
             Command::Withdraw(offer) => {
-                self.with_transfers(|transfers, ctx| transfers.withdraw(ctx, id, offer)).map(later)
+                self.with_transfers(|transfers, ctx| transfers.withdraw(ctx, id, offer, None)).map(later)
             }
 
             Command::Unseed(root) => {

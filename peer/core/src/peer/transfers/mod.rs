@@ -48,7 +48,7 @@ use crate::api::input::{CommandId, TransferCommand};
 use crate::api::output::Refusal;
 use crate::api::range_job::RangeJob;
 use crate::common::time::Time;
-use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient, StoredEntry};
+use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient, StoredEntry, WithdrawalCause};
 use crate::log::MessageLog;
 use crate::transfer::manifest::Manifest;
 use crate::transfer::rate_limit::RateLimit;
@@ -156,7 +156,12 @@ impl Transfers {
             preview,
         };
         let body = wrap_for_recipient(Body::FileOffer(offer), to);
-        ctx.write_queue.push_draft(Draft { command: Some(command), body, manifest: Some(Arc::new(manifest)) })
+        ctx.write_queue.push_draft(Draft {
+            command: Some(command),
+            body,
+            manifest: Some(Arc::new(manifest)),
+            cause: None,
+        })
     }
 
     pub(super) fn withdraw(
@@ -164,13 +169,14 @@ impl Transfers {
         ctx: &mut TransferContext<'_>,
         command: CommandId,
         offer: EntryId,
+        cause: Option<WithdrawalCause>,
     ) -> Result<(), Refusal> {
         find_offer(ctx, offer)?;
         if offer.device != ctx.me() {
             return Err(Refusal::NotYours);
         }
-        let body = withdrawal_body(ctx, offer);
-        ctx.write_queue.push(Some(command), body)?;
+        let (body, cause) = (withdrawal_body(ctx, offer), cause.filter(|_| ctx.is_public(offer)));
+        ctx.write_queue.push_draft(Draft { command: Some(command), body, manifest: None, cause })?;
         self.end_offer(ctx, offer);
         Ok(())
     }
@@ -254,6 +260,9 @@ impl Transfers {
             TransferCommand::MarkIncomplete(root) => self.seeding.mark_incomplete(ctx, root),
             TransferCommand::ProvideBases(download, bases) => self.downloads.set_bases(download, bases),
             TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
+            TransferCommand::Withdraw(offer, cause) => {
+                return self.withdraw(ctx, id, offer, Some(cause)).map(|()| None);
+            }
             TransferCommand::EndVersions(offer) => {
                 let would_link = ctx.log.version_before(offer, ctx.log.chain_length(ctx.me()) + 1).is_some();
                 if offer.device == ctx.me()

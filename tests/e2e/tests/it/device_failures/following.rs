@@ -169,3 +169,74 @@ fn accepting_a_person_warns_of_the_next_device() -> Result<()> {
     phone.must(&["send", path_as_utf8(&notes)?])?;
     at_ann.wait_for("a warning", DEADLINE, |event| event.to_string().contains("its files are not accepted")).map(drop)
 }
+
+/// Has Ann follow a folder that Bob accepts, and rolls her store back behind its second version. Returns the first offer.
+fn forget_a_version(fixture: &Fixture) -> Result<Value> {
+    let (ann, folder) = (&fixture.ann, fixture.folder.path());
+    let (mut at_ann, mut at_bob) = fixture.open_and_link()?;
+    fixture.bob.must(&["accept", "ann", "--to", path_as_utf8(&folder.join("in"))?])?;
+    std::fs::create_dir(folder.join("docs"))?;
+    std::fs::write(folder.join("docs/notes"), "1")?;
+    let first = follow_docs(fixture)?;
+    wait_for_copy(fixture, "1")?;
+    at_ann.process.terminate(DEADLINE)?;
+    std::fs::copy(ann.home.join("store.redb"), folder.join("old"))?;
+    std::fs::write(folder.join("docs/notes"), "22")?;
+    let mut at_ann = ann.open(POOL)?;
+    wait_for_copy(fixture, "22")?;
+    at_ann.process.terminate(DEADLINE)?;
+    at_bob.process.terminate(DEADLINE)?;
+    std::fs::copy(folder.join("old"), ann.home.join("store.redb"))?;
+    std::fs::remove_file(ann.home.join("following.json"))?;
+    Ok(first)
+}
+
+fn follow_docs(fixture: &Fixture) -> Result<Value> {
+    fixture.ann.must(&["send", "--follow", path_as_utf8(&fixture.folder.path().join("docs"))?])
+}
+
+fn wait_for_copy(fixture: &Fixture, text: &str) -> Result<String> {
+    let copy = fixture.folder.path().join("in/docs/notes");
+    wait_until("the copy", DEADLINE, || std::fs::read_to_string(&copy).ok().filter(|it| it == text))
+}
+
+fn wait_until_unlisted(device: &Device) -> Result<()> {
+    wait_until("the end of every version", DEADLINE, || {
+        device.must(&["offers"]).ok().filter(|it| !it.to_string().contains("docs")).map(drop)
+    })
+}
+
+#[test]
+fn following_goes_on_after_a_forgotten_version_was_sent_again() -> Result<()> {
+    let fixture = Fixture::new()?;
+    forget_a_version(&fixture)?;
+    let _at_ann = fixture.ann.open(POOL)?;
+    follow_docs(&fixture)?;
+    fixture.ann.must(&["say", "merged"])?;
+    let mut at_bob = fixture.bob.open(POOL)?;
+    at_bob.wait_for("the merge", DEADLINE, |event| event["text"] == "merged")?;
+    std::fs::write(fixture.folder.path().join("docs/notes"), "333")?;
+    wait_for_copy(&fixture, "333").map(drop)
+}
+
+#[test]
+fn withdrawing_what_was_sent_again_ends_a_forgotten_version() -> Result<()> {
+    let fixture = Fixture::new()?;
+    forget_a_version(&fixture)?;
+    let _at_ann = fixture.ann.open(POOL)?;
+    fixture.ann.must(&["withdraw", follow_docs(&fixture)?["id"].as_str().context("an id")?])?;
+    let _at_bob = fixture.bob.open(POOL)?;
+    wait_until_unlisted(&fixture.bob)
+}
+
+#[test]
+fn retracting_a_replaced_version_needs_no_record_of_following() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let first = forget_a_version(&fixture)?;
+    let _open = fixture.open_and_link()?;
+    wait_until("the second version", DEADLINE, || {
+        fixture.ann.must(&["offers"]).ok().filter(|it| !it.to_string().contains(&first["id"].to_string()))
+    })?;
+    fixture.ann.must(&["retract", first["message"].as_str().context("a message")?])?;
+    wait_until_unlisted(&fixture.bob)
+}
