@@ -144,6 +144,9 @@ pub enum TransferCommand {
     /// Like [`Command::Withdraw`], and say why. A new version must have been offered just before.
     #[doc(hidden)]
     Withdraw(crate::EntryId, crate::WithdrawalCause),
+    /// Like [`Command::Retract`], for an id that the user has not typed, and so cannot have mistaken after a rollback.
+    #[doc(hidden)]
+    Retract(crate::EntryId),
 }
 
 /// A command of the speaker in a live broadcast. Each is answered with [`Reply::Done`](crate::Reply::Done).

@@ -84,19 +84,28 @@ impl MessageLog {
     }
 
     /// Returns whether this id has passed to another entry since the user last used it in this way.
-    pub(crate) fn take_reuse_warning(&mut self, id: EntryId, id_use: IdUse) -> bool {
+    fn has_reuse_warning(&self, id: EntryId, id_use: IdUse) -> bool {
         let is_ambiguous = match id_use {
             // Only an answer to a whisper can do harm. `has_changed_readers` covers the whispers that are still known.
             IdUse::Reply | IdUse::React => self.replacements(id).any(|it| self.may_be_retracted_whisper(it)),
             _ => self.reused_ids.contains_key(&id) || self.replacements(id).next().is_some(),
         };
-        if !is_ambiguous || self.kind(id).is_none() {
+        is_ambiguous
+            && self.kind(id).is_some()
+            && self.reused_ids.get(&id).is_none_or(|it| it.warned_uses & id_use as u8 == 0)
+    }
+
+    /// Returns whether the next retraction of this id is refused, since the user may mean another entry.
+    #[doc(hidden)]
+    pub fn doubts_retraction(&self, id: EntryId) -> bool {
+        self.has_reuse_warning(id, IdUse::Retract)
+    }
+
+    pub(crate) fn take_reuse_warning(&mut self, id: EntryId, id_use: IdUse) -> bool {
+        if !self.has_reuse_warning(id, id_use) {
             return false;
         }
         let reused = self.reused_ids.entry(id).or_default();
-        if reused.warned_uses & id_use as u8 != 0 {
-            return false;
-        }
         reused.warned_uses |= id_use as u8;
         self.disk.put_record(record(id, Some(reused)));
         true

@@ -69,6 +69,14 @@ impl MessageLog {
         versions
     }
 
+    /// Returns our open offers that following has made.
+    #[doc(hidden)]
+    pub fn open_followed_versions(&self, directory: &Directory) -> BTreeSet<EntryId> {
+        let offers = self.endings.keys().map(|(offer, _)| *offer).filter(|offer| offer.device == self.me);
+        let followed = offers.flat_map(|id| self.withdrawals_of(id)).filter(|it| it.cause == WithdrawalCause::Followed);
+        followed.filter_map(|it| it.next).filter(|id| !self.is_withdrawn(directory, *id)).collect()
+    }
+
     /// Returns our open versions of offers that the user has ended on another branch of our chain.
     #[doc(hidden)]
     pub fn versions_to_withdraw(&self, directory: &Directory) -> BTreeSet<EntryId> {

@@ -53,11 +53,6 @@ impl Home {
         Ok(all)
     }
 
-    /// Writes the file again, so that a restore of the home has to replace it.
-    pub(crate) fn restamp_followings(&self) -> Result<(), ApiError> {
-        self.save_followings(&self.followings()?)
-    }
-
     fn save_followings(&self, all: &Followings) -> Result<(), ApiError> {
         self.files.replace_stamped(FILE_NAME, &|stamp| {
             let file = StampedFile { stamp: Some(stamp), all: all.clone() };

@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use rockpool_peer_core::names::sanitize_path;
 use rockpool_peer_core::{EntryId, Peer};
 use rockpool_proto::PoolId;
 use rockpool_trust::EntryPin;
@@ -87,7 +88,7 @@ impl OpenPool {
         if let Err(error) = changed {
             self.warn(error.message);
         }
-        for path in ended.iter().map(|it| rockpool_peer_core::names::sanitize_path(it.as_bytes())) {
+        for path in ended.iter().map(|it| sanitize_path(it.as_bytes())) {
             self.warn(format!(
                 "your offer of {path} is no longer followed, because this device's home was copied or restored"
             ));
@@ -102,16 +103,33 @@ impl OpenPool {
         self.followed.is_chain_confirmed
     }
 
-    /// Handles the end of an own offer.
+    /// Handles the end of an own offer. If the user has ended it here, it is not followed by now.
     #[doc(hidden)]
     pub fn on_own_offer_ended(&mut self, id: EntryId) {
-        let is_newest = |it: &Following| it.versions.last().and_then(|it| find_version(self.peer(), it)) == Some(id);
-        if self.followed.in_pool.iter().any(is_newest)
-            && let Err(error) = self.home.restamp_followings()
+        for path in self.unfollow(|it| it == id).iter().map(|it| sanitize_path(it.as_bytes())) {
+            self.warn(format!(
+                "{path} is no longer followed: its offer has expired, or was ended or replaced elsewhere or before a restore. \
+                 To go on, send it again with --follow"
+            ));
+        }
+        self.end_retracted_followings();
+    }
+
+    /// Ends the following whose newest version `is_ending`. Returns the paths that were followed.
+    pub(super) fn unfollow(&mut self, is_ending: impl Fn(EntryId) -> bool) -> Vec<String> {
+        let is_meant = |peer: &Peer, it: &Following| {
+            !it.paths.is_empty() && it.versions.last().and_then(|it| find_version(peer, it)).is_some_and(&is_ending)
+        };
+        let (mut ended, pool) = (Vec::new(), self.pool.to_string());
+        if self.followed.in_pool.iter().any(|it| is_meant(self.peer(), it))
+            && let Err(error) = self.change_followings(|peer, all| {
+                let meant = all.get_mut(&pool).into_iter().flatten().filter(|it| is_meant(peer, it));
+                meant.for_each(|it| ended.append(&mut it.paths));
+            })
         {
             self.warn(error.message);
         }
-        self.end_retracted_followings();
+        ended
     }
 
     /// Ends all following of these resolved paths, since the caller now means something else by them. Returns the paths

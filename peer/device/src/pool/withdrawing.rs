@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use rockpool_peer_core::{Command, EntryId, TransferCommand, WithdrawalCause};
+use rockpool_peer_core::names::sanitize_file_name;
+use rockpool_peer_core::{Command, EntryId, Root, TransferCommand, WithdrawalCause};
 use rockpool_trust::EntryPin;
 
 use super::caller::Caller;
@@ -21,6 +22,8 @@ pub(super) struct UnheardVersions {
     due: Vec<(EntryPin, bool)>,
     /// The hashes of all that have been due, so that an end without effect is not repeated.
     found: BTreeSet<([u8; 32], bool)>,
+    /// The content of the forgotten versions that the user has been warned of.
+    reported: BTreeSet<Root>,
 }
 
 impl OpenPool {
@@ -54,6 +57,7 @@ impl OpenPool {
             let why = "it is somebody else's offer: only its author can withdraw it";
             return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));
         };
+        self.unfollow(|it| it == last || ids.contains(&it));
         ids.into_iter().for_each(|id| self.withdraw(id, Caller::nobody()));
         self.withdraw(last, caller);
     }
@@ -71,11 +75,12 @@ impl OpenPool {
     /// followed offer first.
     #[doc(hidden)]
     pub fn withdrawals_for(
-        &self,
+        &mut self,
         caller: &Caller,
         replaced: &[EntryId],
         has_files: impl Fn(&EntryId) -> bool,
     ) -> Vec<Command> {
+        self.followed.unheard.is_checked = false;
         let (peer, log) = (self.peer(), self.peer().log());
         let is_public = |id: &EntryId| log.whisper_info(*id).is_none();
         // A version that was forgotten in a restore and sent again is open twice.
@@ -93,20 +98,43 @@ impl OpenPool {
 
     fn retract(&mut self, id: EntryId, caller: Caller) {
         self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
-        self.submit(Command::Retract(id), caller);
+        self.submit(Command::Transfer(TransferCommand::Retract(id)), caller);
     }
 
     /// Retracts a message. Of the user's followed offer, the later versions go too, newest first.
     pub(super) fn retract_message(&mut self, id: EntryId, caller: Caller) {
         let (log, directory) = (self.peer().log(), self.peer().directory());
+        if log.doubts_retraction(id) {
+            return self.submit(Command::Retract(id), caller);
+        }
         // The log does not link whispered versions. Of the others, the rest follows as if they were unheard.
         let all = log.with_followed_versions([vec![id], self.followed_versions(|it| it == id)].concat());
         let most = if log.whisper_info(id).is_some() { usize::MAX } else { BATCH_VERSIONS };
         let mut versions = Vec::from_iter(all.into_iter().rev().take(most));
         let is_own = directory.same_account(id.device, self.peer().device_id());
         versions.retain(|it| is_own && *it != id && !log.is_retracted(directory, *it));
+        self.unfollow(|it| it == id || versions.contains(&it));
         versions.into_iter().for_each(|version| self.retract(version, Caller::nobody()));
         self.retract(id, caller);
+    }
+
+    /// Warns of versions from before a restore that a later `send` has not replaced. Others may hold their last copy, so only
+    /// the user ends them.
+    fn report_forgotten_versions(&mut self) {
+        for id in self.peer().log().open_followed_versions(self.peer().directory()) {
+            let peer = &self.machine.peer;
+            let Some(old) = peer.log().offer(id).filter(|_| !peer.serves_offer(id)) else { continue };
+            let is_sent_again = peer.offers().iter().any(|(later, it)| {
+                later.device == id.device && *later > id && it.name == old.name && it.manifest_root != old.manifest_root
+            });
+            if is_sent_again && self.followed.unheard.reported.insert(old.manifest_root) {
+                let (name, root) = (sanitize_file_name(old.name.as_bytes()), old.manifest_root.to_string());
+                self.warn(format!(
+                    "a version of {name} from before this device was restored is on offer too. \
+                     Get what you need of it, then run: rockpool withdraw {root:.12}"
+                ));
+            }
+        }
     }
 
     /// Ends the versions whose offer the user has ended without knowing of them. Their own device may never return.
@@ -116,13 +144,16 @@ impl OpenPool {
             return;
         }
         let (log, directory) = (self.machine.peer.log(), self.machine.peer.directory());
-        let UnheardVersions { is_checked, due, found } = &mut self.followed.unheard;
+        let UnheardVersions { is_checked, due, found, .. } = &mut self.followed.unheard;
         if due.is_empty() {
             let retractions = log.versions_to_retract(directory).into_iter().map(|id| (id, true));
             let withdrawals = log.versions_to_withdraw(directory).into_iter().map(|id| (id, false));
             due.extend(retractions.chain(withdrawals).filter_map(|(id, how)| Some((log.pin_of(id)?, how))));
             due.retain(|(pin, how)| found.insert((pin.hash, *how)));
             *is_checked = true;
+            if due.is_empty() {
+                return self.report_forgotten_versions();
+            }
         }
         let pending = std::iter::from_fn(|| due.pop()).filter_map(|(pin, how)| Some((log.find_pinned(pin)?, how)));
         let batch = pending.filter(|(id, _)| !log.is_retracted(directory, *id)).take(BATCH_VERSIONS);

@@ -52,7 +52,7 @@ impl Peer {
                 self.typing.announce(&mut self.connections, ctx, active);
                 Ok(Some(Reply::Done))
             }
-            Command::Retract(target) => {
+            Command::Retract(target) | Command::Transfer(crate::TransferCommand::Retract(target)) => {
                 queue.push(Some(id), conversation.retraction_body(target)?)?;
                 queue.retract_edits(conversation.own_edits(target));
                 self.end_offer(target);

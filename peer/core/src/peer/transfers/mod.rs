@@ -263,6 +263,7 @@ impl Transfers {
             TransferCommand::Withdraw(offer, cause) => {
                 return self.withdraw(ctx, id, offer, Some(cause)).map(|()| None);
             }
+            TransferCommand::Retract(_) => unreachable!("it is dispatched with the other retractions"),
             TransferCommand::EndVersions(offer) => {
                 let would_link = ctx.log.version_before(offer, ctx.log.chain_length(ctx.me()) + 1).is_some();
                 if offer.device == ctx.me()

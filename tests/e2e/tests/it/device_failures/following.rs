@@ -240,3 +240,26 @@ fn retracting_a_replaced_version_needs_no_record_of_following() -> Result<()> {
     fixture.ann.must(&["retract", first["message"].as_str().context("a message")?])?;
     wait_until_unlisted(&fixture.bob)
 }
+
+#[test]
+fn retraction_ends_a_forgotten_version_that_takes_its_id() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let first = forget_a_version(&fixture)?;
+    let _at_ann = fixture.ann.open(POOL)?;
+    fixture.ann.must(&["retract", first["message"].as_str().context("a message")?])?;
+    let _at_bob = fixture.bob.open(POOL)?;
+    wait_until_unlisted(&fixture.bob)
+}
+
+#[test]
+fn forgotten_version_that_ends_following_or_stays_open_is_reported() -> Result<()> {
+    let fixture = Fixture::new()?;
+    forget_a_version(&fixture)?;
+    std::fs::write(fixture.folder.path().join("docs/notes"), "1")?;
+    let mut at_ann = fixture.ann.open(POOL)?;
+    follow_docs(&fixture)?;
+    let _at_bob = fixture.bob.open(POOL)?;
+    at_ann.wait_for("a warning", DEADLINE, |event| event.to_string().contains("is no longer followed"))?;
+    follow_docs(&fixture)?;
+    at_ann.wait_for("a warning", DEADLINE, |event| event.to_string().contains("is on offer too")).map(drop)
+}
