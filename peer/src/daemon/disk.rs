@@ -90,7 +90,12 @@ impl PoolDaemon {
                 });
             }
             DiskAction::Forget(token) => {
-                self.storage.forget_source(token.root);
+                // Discarding a second download leaves the first one served.
+                if !self.open.peer().serves(token.root)
+                    || self.storage.own_offers.values().any(|it| it.root == token.root)
+                {
+                    self.storage.forget_source(token.root);
+                }
                 let store = self.storage.store.clone();
                 self.run_job(token, move || {
                     store.put_download(pool, token.root, None).map_err(store_error)?;

@@ -194,7 +194,10 @@ pub(super) fn load(
     let mut downloads = store.managed_downloads(pool).map_err(store_error)?;
     let mirror = home.mirror_path(&pool.to_string());
     downloads.iter_mut().for_each(|(_, record)| super::mirror::move_into_this_home(&mirror, record));
-    for (root, record) in &downloads {
+    let downloads = Downloads::new(downloads)
+        .following_versions()
+        .with_displaced(store.displaced_downloads(pool).map_err(store_error)?);
+    for (root, record) in downloads.whole_copies() {
         // Files of the right size are seeded. If their content has changed, the first read shows that.
         if let Some(manifest) = record.whole_copy()
             && let Some(source) = offers::restore_source(manifest, &decode_locations(&record.placement))
@@ -204,18 +207,15 @@ pub(super) fn load(
             if !(is_whole || (has_any() && may_serve_in_part(&home, pool, &source))) {
                 continue;
             }
-            if !sources.contains(*root) {
-                incomplete.extend((!is_whole).then_some(*root));
+            if !sources.contains(root) {
+                incomplete.extend((!is_whole).then_some(root));
                 let source = Arc::new(source);
-                sources.share(*root, source.clone());
-                served.push((*root, source));
+                sources.share(root, source.clone());
+                served.push((root, source));
             }
             restored.seeds.extend(record.seedable().cloned());
         }
     }
-    let downloads = Downloads::new(downloads)
-        .following_versions()
-        .with_displaced(store.displaced_downloads(pool).map_err(store_error)?);
     Ok(LoadedState {
         home,
         pool,

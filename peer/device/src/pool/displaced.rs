@@ -1,4 +1,5 @@
-//! Finished downloads whose record has passed to another folder, such as the mirror's. A new version still replaces their files.
+//! Finished downloads whose record has passed to another folder, such as the mirror's, or to a part of the files.
+//! They can still be served, and a new version still replaces their files.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -211,10 +211,18 @@ impl Downloads {
         self.offers_changed(open);
     }
 
+    /// Returns the downloads that have all their files. An earlier one stands in for a later one that has not.
+    #[doc(hidden)]
+    pub fn whole_copies(&self) -> impl Iterator<Item = (Root, &DownloadRecord)> {
+        let is_needed = |root| self.manager.record(root).is_none_or(|it| it.whole_copy().is_none());
+        let earlier = self.displaced.records().filter(move |(root, _)| is_needed(*root));
+        self.manager.records().chain(earlier).filter(|(_, record)| record.whole_copy().is_some())
+    }
+
     /// Serves the finished downloads of whispers whose files the driver can read. Call it when the pool is opened.
     #[doc(hidden)]
     pub fn serve_whispered(&self, open: &mut OpenPool, has_files: impl Fn(Root) -> bool) {
-        let records = self.manager.records().filter(|(root, record)| record.whispered && has_files(*root));
+        let records = self.whole_copies().filter(|(root, record)| record.whispered && has_files(*root));
         for (offer, manifest) in records.filter_map(|(_, record)| record.offer.zip(record.whole_copy())) {
             open.submit(Command::Transfer(TransferCommand::ServeWhispered(offer, manifest.clone())), Caller::nobody());
         }
@@ -367,12 +375,14 @@ impl Downloads {
     }
 
     /// Keeps what is still needed of the record that a download into `folder` takes over.
-    fn before_get(&mut self, open: &OpenPool, root: Root, folder: &Path) {
+    fn before_get(&mut self, open: &OpenPool, root: Root, folder: &Path, picks_files: bool) {
         let Some(record) = self.manager.record(root).filter(|it| it.state == RecordState::Finished) else { return };
         if record.destination.folder == folder {
             // The mirror's row may stand for an accepted download that has failed, so a retry applies to that too.
             self.requested.retain(|(_, it)| *it != root || !open.is_mirrored(record));
-            return;
+            if !picks_files || record.whole_copy().is_none() {
+                return;
+            }
         }
         if self.follows_versions && !open.is_mirrored(record) {
             self.displaced.add(root, record);
@@ -404,7 +414,8 @@ impl Downloads {
         match request.map(|it| self.guard_whispered(open, it)) {
             Ok(request) => {
                 if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request {
-                    self.before_get(open, offer.root, &destination.folder);
+                    let picks_files = matches!(&request, Request::GetWith { options, .. } if !options.only.is_empty());
+                    self.before_get(open, offer.root, &destination.folder, picks_files);
                 }
                 self.last_request += 1;
                 let id = RequestId(self.last_request);

@@ -342,7 +342,7 @@ impl Transfers {
             offer,
             file_offer,
             journal,
-            self.seeding.public_manifest(root).or(self.provided.get(&root)),
+            self.seeding.public_manifest(root).or(self.seeding.whole_copy(ctx.log, offer)).or(self.provided.get(&root)),
         )
     }
 
