@@ -34,9 +34,10 @@ impl PoolDaemon {
         }
         let (sources, loop_events) = (self.storage.sources.clone(), self.loop_events.clone());
         self.storage.workers.quick(move || {
+            let source = sources.get(range.manifest_root);
             let _ = loop_events.blocking_send(match sources.read(&range) {
                 Ok(frames) => LoopEvent::Input(Input::RangeRead(ticket, Ok(frames))),
-                Err(failure) => LoopEvent::ReadFailed(range.manifest_root, ticket, failure),
+                Err(failure) => LoopEvent::ReadFailed(range, source, ticket, failure),
             });
         });
     }
@@ -95,6 +96,7 @@ impl PoolDaemon {
                     || self.storage.own_offers.values().any(|it| it.root == token.root)
                 {
                     self.storage.forget_source(token.root);
+                    self.serve_spare_copy(token.root);
                 }
                 let store = self.storage.store.clone();
                 self.run_job(token, move || {
@@ -105,6 +107,9 @@ impl PoolDaemon {
             DiskAction::Files { token, job, manifest, mut record } => {
                 if job == FileJob::Complete {
                     self.deferred_reads.entry(token.root).or_default();
+                }
+                if job == FileJob::Allocate || matches!(job, FileJob::Audit { .. }) {
+                    self.recall_file_times(token.root);
                 }
                 if job == FileJob::Delete {
                     self.storage.forget_source(token.root);

@@ -8,7 +8,7 @@ use super::offers;
 use super::pool_daemon::PoolDaemon;
 use super::storage::store_error;
 use crate::api::{ApiError, ErrorCode, HeldFile, LINE_BYTES_MAX, Reply};
-use crate::files::{FileStamp, Source};
+use crate::files::Source;
 
 impl PoolDaemon {
     pub(super) fn list_local_files(&self, offer: &str, caller: Caller) {
@@ -25,11 +25,7 @@ impl PoolDaemon {
             caller.answer(download.map_err(store_error).and_then(|record| {
                 let fetched = record.and_then(|it| offers::restore_offer(&it.manifest, &it.sources));
                 let here = own.or(fetched.map(|it| (it.manifest, it.source.into())));
-                // Device and inode numbers may change when a disk is mounted again.
-                let is_same = |then: &FileStamp, now: &FileStamp| {
-                    (then.size_bytes, then.mtime_ns) == (now.size_bytes, now.mtime_ns)
-                };
-                let here = here.filter(|(_, source)| offers::all_files_match(source, is_same));
+                let here = here.filter(|(_, source)| super::spare_copies::is_intact(source));
                 let why = "its files are not on this device, or were moved or changed: download it";
                 here.map(|(manifest, source)| Reply::Held(held_files_for_reply(&manifest, &source)))
                     .ok_or_else(|| ApiError::new(ErrorCode::NotFound, why))

@@ -109,8 +109,8 @@ impl PoolDaemon {
     }
 
     pub(super) fn on_copy_changed(&mut self, root: Root, source: &Arc<Source>) {
-        let own_roots = self.storage.own_offers.values().map(|own| own.root);
-        if self.storage.sources.is_served_from(root, source) {
+        if self.storage.sources.is_served_from(root, source) && !self.serve_spare_copy(root) {
+            let own_roots = self.storage.own_offers.values().map(|own| own.root);
             self.downloads.on_copy_changed(&mut self.open, root, own_roots);
         }
     }

@@ -46,6 +46,7 @@ mod pool_daemon;
 mod reuse;
 mod socket;
 mod source_check;
+mod spare_copies;
 mod start;
 #[doc(hidden)]
 pub mod stepped;
@@ -178,7 +179,12 @@ enum LoopEvent {
     SourcesChecked(Vec<source_check::CheckedOffer>),
     CopyChanged(Root, std::sync::Arc<crate::files::Source>),
     /// A range of this content could not be read.
-    ReadFailed(Root, Ticket, rockpool_peer_core::ReadFailure),
+    ReadFailed(
+        rockpool_peer_core::ReadRange,
+        Option<std::sync::Arc<crate::files::Source>>,
+        Ticket,
+        rockpool_peer_core::ReadFailure,
+    ),
     /// A downloaded range has been verified and written, or has failed.
     Written(Root, Ticket, Result<(), StoreFailure>),
     /// One of the download manager's other disk actions has finished or failed.

@@ -178,7 +178,16 @@ impl PoolDaemon {
     pub(super) fn on_event(&mut self, event: LoopEvent) {
         match event {
             LoopEvent::Input(input) => self.open.input(input),
-            LoopEvent::ReadFailed(root, ticket, failure) => self.on_read_failed(root, ticket, failure),
+            LoopEvent::ReadFailed(range, source, ticket, failure) => {
+                let root = range.manifest_root;
+                let has_switched = source
+                    .zip(self.storage.sources.get(root))
+                    .is_some_and(|(old, new)| !std::sync::Arc::ptr_eq(&old, &new));
+                match has_switched || self.serve_spare_copy(root) {
+                    true => self.read_range(ticket, range),
+                    false => self.on_read_failed(root, ticket, failure),
+                }
+            }
             LoopEvent::WriteOutcome(WriteOutcome::UpTo(sequence)) => self.open.input(Input::Persisted(sequence)),
             LoopEvent::WriteOutcome(WriteOutcome::Failed(error)) => self.open.store_failed(error),
             LoopEvent::Path(id, Path { way, carrier, remote, .. }) => {

@@ -10,12 +10,13 @@ use rockpool_proto::{DeviceId, PoolId};
 use tokio::sync::mpsc;
 
 use super::pool_daemon::PoolDaemon;
+use super::spare_copies::{intact_spares, is_intact, source_of};
 use super::storage::{OwnOffer, Storage, may_serve_in_part, store_error};
 use super::{LoopEvent, offers};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
 use crate::home::{DaemonLock, Home, HomeFolder};
-use crate::store::{LastCheck, PoolView, Store, StoreError, WriteOutcome, decode_locations, read_store_summary};
+use crate::store::{LastCheck, PoolView, Store, StoreError, WriteOutcome, read_store_summary};
 
 /// Number of attempts to take the home's lock, `LOCK_RETRY_DELAY` apart.
 const LOCK_ATTEMPTS: usize = 5;
@@ -89,6 +90,7 @@ pub(super) fn open(
             mirror_links: Default::default(),
             doubted_copies: HashMap::new(),
             deferred: Default::default(),
+            failed_copies: Default::default(),
             ticks: 0,
             spools,
             last_check: Some(loaded.last_check),
@@ -199,10 +201,12 @@ pub(super) fn load(
         .with_displaced(store.displaced_downloads(pool).map_err(store_error)?);
     for (root, record) in downloads.whole_copies() {
         // Files of the right size are seeded. If their content has changed, the first read shows that.
-        if let Some(manifest) = record.whole_copy()
-            && let Some(source) = offers::restore_source(manifest, &decode_locations(&record.placement))
-        {
-            let is_whole = offers::all_files_match(&source, |then, now| then.size_bytes == now.size_bytes);
+        if let Some(mut source) = source_of(record) {
+            let is_whole = is_intact(&source) || {
+                let spare = intact_spares(&downloads, root, &mirror).find(|(it, _)| it.whispered == record.whispered);
+                source = spare.map_or(source, |(_, spare)| spare);
+                offers::all_files_match(&source, |then, now| then.size_bytes == now.size_bytes)
+            };
             let has_any = || source.files.iter().flatten().any(|file| file.path.is_file());
             if !(is_whole || (has_any() && may_serve_in_part(&home, pool, &source))) {
                 continue;

@@ -55,6 +55,8 @@ pub(super) struct Storage {
     pub(super) mirror_links: super::mirror_links::MirrorLinks,
     /// The mirror's copies that could not supply a user's download in full.
     pub(super) doubted_copies: HashMap<Root, Arc<Source>>,
+    /// The downloads that a spare copy has stood in for, by their first files.
+    pub(super) failed_copies: BTreeSet<(Root, PathBuf)>,
     pub(super) ticks: usize,
     /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,

@@ -123,6 +123,12 @@ pub enum TransferCommand {
     /// Let the next download of this content begin without a seeder.
     #[doc(hidden)]
     ProvideManifest(std::sync::Arc<Manifest>),
+    /// Like `ProvideManifest`, but only if the next download is of this offer.
+    #[doc(hidden)]
+    RecallManifest(crate::EntryId, std::sync::Arc<Manifest>),
+    /// Serve a finished download to the pool.
+    #[doc(hidden)]
+    ServeDownload(std::sync::Arc<Manifest>),
     /// Serve a finished download of this whisper to its other readers.
     #[doc(hidden)]
     ServeWhispered(crate::EntryId, std::sync::Arc<Manifest>),

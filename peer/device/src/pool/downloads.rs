@@ -1,6 +1,7 @@
 //! [`Downloads`], which connects the core's download manager to API callers and to an open pool.
 
 mod automatic;
+mod copies;
 mod mirrored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -211,14 +212,6 @@ impl Downloads {
         self.offers_changed(open);
     }
 
-    /// Returns the downloads that have all their files. An earlier one stands in for a later one that has not.
-    #[doc(hidden)]
-    pub fn whole_copies(&self) -> impl Iterator<Item = (Root, &DownloadRecord)> {
-        let is_needed = |root| self.manager.record(root).is_none_or(|it| it.whole_copy().is_none());
-        let earlier = self.displaced.records().filter(move |(root, _)| is_needed(*root));
-        self.manager.records().chain(earlier).filter(|(_, record)| record.whole_copy().is_some())
-    }
-
     /// Serves the finished downloads of whispers whose files the driver can read. Call it when the pool is opened.
     #[doc(hidden)]
     pub fn serve_whispered(&self, open: &mut OpenPool, has_files: impl Fn(Root) -> bool) {
@@ -380,7 +373,7 @@ impl Downloads {
         if record.destination.folder == folder {
             // The mirror's row may stand for an accepted download that has failed, so a retry applies to that too.
             self.requested.retain(|(_, it)| *it != root || !open.is_mirrored(record));
-            if !picks_files || record.whole_copy().is_none() {
+            if (!picks_files && open.peer().serves(root)) || record.whole_copy().is_none() {
                 return;
             }
         }
@@ -534,6 +527,7 @@ impl Downloads {
                             .log()
                             .current_offer_id(*offer, token.root)
                             .unwrap_or(EntryId { counter: 0, ..*offer });
+                        self.recall_manifest(open, *offer, token.root);
                     }
                     self.commands.insert(open.ask(command), token);
                 }

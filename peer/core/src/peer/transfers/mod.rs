@@ -69,6 +69,7 @@ pub(super) struct Transfers {
     unclaimed: BTreeMap<Root, Arc<Manifest>>,
     /// The manifests that the driver has provided for downloads that have not finished.
     provided: BTreeMap<Root, Arc<Manifest>>,
+    recalled: Option<(EntryId, Arc<Manifest>)>,
     /// Our own offers whose entries were recovered from other devices.
     recovered: BTreeSet<EntryId>,
     /// The log's count of erased offers when ours were last checked.
@@ -253,6 +254,8 @@ impl Transfers {
                 self.provided.retain(|root, _| ctx.open_offers_of(*root).next().is_some());
                 self.provided.insert(manifest.root(), manifest);
             }
+            TransferCommand::RecallManifest(offer, manifest) => self.recalled = Some((offer, manifest)),
+            TransferCommand::ServeDownload(manifest) => self.seeding.seed_download(ctx, manifest),
             TransferCommand::ServeWhispered(offer, manifest) => {
                 self.seeding.seed_whispered_download(ctx, offer, manifest)
             }
@@ -334,6 +337,7 @@ impl Transfers {
         offer: EntryId,
         journal: Option<DownloadJournal>,
     ) -> Result<DownloadId, Refusal> {
+        let recalled = self.recalled.take().filter(|(id, _)| *id == offer).map(|(_, manifest)| manifest);
         let offer = ctx.open_equivalent(offer);
         let file_offer = find_offer(ctx, offer)?;
         let root = file_offer.manifest_root;
@@ -342,7 +346,11 @@ impl Transfers {
             offer,
             file_offer,
             journal,
-            self.seeding.public_manifest(root).or(self.seeding.whole_copy(ctx.log, offer)).or(self.provided.get(&root)),
+            self.seeding
+                .public_manifest(root)
+                .or(self.seeding.whole_copy(ctx.log, offer))
+                .or(self.provided.get(&root))
+                .or(recalled.as_ref().filter(|it| it.root() == root)),
         )
     }
 

@@ -3,6 +3,7 @@
 
 mod access;
 mod following;
+mod second_copies;
 mod whispered_files;
 
 use anyhow::{Context, Result};

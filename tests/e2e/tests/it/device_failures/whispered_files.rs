@@ -96,36 +96,3 @@ fn exports_and_searches_list_attachments_and_whispered_ones_on_request() -> Resu
     }
     Ok(())
 }
-
-#[test]
-fn picking_a_file_of_a_whole_copy_needs_no_sender_and_leaves_it_served() -> Result<()> {
-    let fixture = Fixture::new()?;
-    let ((mut at_ann, mut at_bob), root, bob) = (fixture.open_and_link()?, fixture.folder.path(), &fixture.bob);
-    let get = |device: &Device, name: &str, to: &str, more: &[&str]| {
-        device.must(&[&["get", name, "--to", path_as_utf8(&root.join(to))?], more].concat())
-    };
-    let cases = [(&["send"][..], "one", "other"), (&["send"], "two", "in"), (WHISPER, "three", "other")];
-    for (command, name, _) in cases {
-        std::fs::create_dir(root.join(name))?;
-        ["x", "y"]
-            .into_iter()
-            .try_for_each(|file| std::fs::write(root.join(name).join(file), [name, file].concat()))?;
-        fixture.ann.must(&[command, &[path_as_utf8(&root.join(name))?]].concat())?;
-        at_bob.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["name"] == name)?;
-        get(bob, name, "in", &[])?;
-    }
-    at_ann.process.terminate(DEADLINE)?;
-    at_bob.process.terminate(DEADLINE)?;
-    let mut at_bob = bob.open(POOL)?;
-    cases.into_iter().try_for_each(|(_, name, to)| get(bob, name, to, &["--only", "x"]).map(drop))?;
-    at_bob.process.terminate(DEADLINE)?;
-
-    let phone = Device::new(root, "phone", &fixture.cluster.address()?)?;
-    phone.link(bob)?;
-    let _open = (bob.open(POOL)?, phone.open(POOL)?);
-    for (_, name, _) in cases {
-        wait_until("the download", DEADLINE, || get(&phone, name, "last", &[]).ok())?;
-        assert_eq!(std::fs::read_to_string(root.join("last").join(name).join("y"))?, [name, "y"].concat());
-    }
-    Ok(())
-}
