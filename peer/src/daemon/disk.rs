@@ -1,5 +1,6 @@
 //! Executes reads and the download manager's disk actions on worker threads, whose results return as loop events.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use rockpool_peer_core::downloads::{DiskAction, FileJob, FileState, ManagerInput, Outcome, Token};
@@ -131,8 +132,11 @@ impl PoolDaemon {
                 let (mut trash, is_early) = (self.home.trash().batch(), matches!(job, FileJob::Audit { .. }));
                 let mirror = self.open.is_mirrored(&record).then(|| self.home.mirror_path(&pool.to_string()));
                 let offer = record.offer.filter(|_| is_early || (job == FileJob::Complete && mirror.is_some()));
-                let copies = offer.into_iter().flat_map(|id| self.open.peer().local_copies(id, &manifest));
-                let copies = Vec::from_iter(copies.filter_map(|positions| {
+                let copies = offer.map(|id| self.open.peer().local_copies(id, &manifest)).unwrap_or_default();
+                for holder in BTreeSet::from_iter(copies.iter().map(|it| it.holder)) {
+                    self.prefer_intact_copy(holder);
+                }
+                let copies = Vec::from_iter(copies.into_iter().filter_map(|positions| {
                     Some(HeldCopy { source: self.storage.sources.get(positions.holder)?, positions })
                 }));
                 let leftovers =

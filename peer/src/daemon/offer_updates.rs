@@ -168,6 +168,9 @@ impl PoolDaemon {
         let was_whole = self.open.peer().serves_download(root);
         if self.storage.unreadable.insert(root) {
             tracing::warn!(error = %failure, "cannot read an offered file");
+            if self.has_changed_on_disk(root) && !self.storage.absent_copies.contains(&root) {
+                self.storage.absent_copies.push_back(root);
+            }
             self.storage.unchecked.insert(root);
         }
         if self.storage.own_offers.values().any(|own| own.root == root) {

@@ -71,6 +71,7 @@ impl PoolDaemon {
         self.storage.follow_replaced_offers(self.open.peer());
         self.take_main_settings();
         self.schedule_checks();
+        self.serve_returned_copies();
         self.open.end_retracted_followings();
         if self.open.is_mirror_due() {
             self.update_mirror();

@@ -1,4 +1,5 @@
-//! Serves an earlier download of the same content when the latest one has been moved, changed or deleted.
+//! Serves an earlier download of the same content when the latest one has been moved, changed or deleted, and
+//! a download whose files have come back.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,6 +12,10 @@ use super::offers;
 use super::pool_daemon::PoolDaemon;
 use crate::files::Source;
 use crate::store::decode_locations;
+
+/// The most absent downloads that one tick looks for, and the most in vain.
+const LOOKS_PER_TICK: usize = 256;
+const MISSES_PER_TICK: usize = 8;
 
 pub(super) fn source_of(record: &DownloadRecord) -> Option<Source> {
     offers::restore_source(record.whole_copy()?, &decode_locations(&record.placement))
@@ -48,6 +53,45 @@ impl PoolDaemon {
         storage.sources.share(root, Arc::new(source));
         self.recall_file_times(root);
         true
+    }
+
+    /// Call before copying from served content.
+    pub(super) fn prefer_intact_copy(&mut self, root: Root) {
+        if self.downloads.earlier_copies(root).next().is_some() && self.has_changed_on_disk(root) {
+            self.serve_spare_copy(root);
+        }
+    }
+
+    pub(super) fn has_changed_on_disk(&self, root: Root) -> bool {
+        self.storage.sources.get(root).is_some_and(|it| !is_intact(&it))
+    }
+
+    /// Looks in turn for the downloads whose files were missing, as on a disk that is mounted late.
+    pub(super) fn serve_returned_copies(&mut self) {
+        let (mirror, mut misses) = (self.home.mirror_path(&self.pool.to_string()), Vec::new());
+        for _ in 0..LOOKS_PER_TICK {
+            let Some(root) = self.storage.absent_copies.pop_front() else { break };
+            let offers = Vec::from_iter(self.open.peer().open_offers_of(root));
+            if offers.is_empty() || offers.iter().any(|id| self.storage.own_offers.contains_key(id)) {
+                continue;
+            }
+            let listed = self.downloads.manager().record(root).filter(|it| !self.open.is_mirrored(it));
+            let listed = listed.and_then(|record| Some((record, source_of(record).filter(is_intact)?)));
+            let found = listed.or_else(|| intact_spares(&self.downloads, root, &mirror).next());
+            if let Some((record, source)) = found {
+                let source = Arc::new(source);
+                self.storage.sources.share(root, source.clone());
+                self.storage.unreadable.remove(&root);
+                self.open.serve_spare_copy(record);
+                self.share_file_times(root, &source);
+            } else {
+                misses.push(root);
+                if misses.len() == MISSES_PER_TICK {
+                    break;
+                }
+            }
+        }
+        self.storage.absent_copies.extend(misses);
     }
 
     /// Takes the files' times from an earlier download, for one that has asked nobody for its manifest.

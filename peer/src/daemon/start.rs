@@ -39,6 +39,7 @@ pub(super) struct LoadedState {
     served: Vec<(Root, Arc<Source>)>,
     /// The downloads among them that have lost files.
     incomplete: Vec<Root>,
+    absent: Vec<Root>,
     /// Whether the home once had a store, which is gone.
     is_store_lost: bool,
 }
@@ -91,6 +92,7 @@ pub(super) fn open(
             doubted_copies: HashMap::new(),
             deferred: Default::default(),
             failed_copies: Default::default(),
+            absent_copies: loaded.absent.into(),
             ticks: 0,
             spools,
             last_check: Some(loaded.last_check),
@@ -199,6 +201,7 @@ pub(super) fn load(
     let downloads = Downloads::new(downloads)
         .following_versions()
         .with_displaced(store.displaced_downloads(pool).map_err(store_error)?);
+    let mut absent = Vec::new();
     for (root, record) in downloads.whole_copies() {
         // Files of the right size are seeded. If their content has changed, the first read shows that.
         if let Some(mut source) = source_of(record) {
@@ -207,6 +210,7 @@ pub(super) fn load(
                 source = spare.map_or(source, |(_, spare)| spare);
                 offers::all_files_match(&source, |then, now| then.size_bytes == now.size_bytes)
             };
+            absent.extend((!is_whole).then_some(root));
             let has_any = || source.files.iter().flatten().any(|file| file.path.is_file());
             if !(is_whole || (has_any() && may_serve_in_part(&home, pool, &source))) {
                 continue;
@@ -234,6 +238,7 @@ pub(super) fn load(
         downloads,
         served,
         incomplete,
+        absent,
         is_store_lost,
     })
 }

@@ -1,6 +1,6 @@
 //! The open pool's on-disk state and its worker threads.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,6 +57,8 @@ pub(super) struct Storage {
     pub(super) doubted_copies: HashMap<Root, Arc<Source>>,
     /// The downloads that a spare copy has stood in for, by their first files.
     pub(super) failed_copies: BTreeSet<(Root, PathBuf)>,
+    /// The downloaded content whose files are missing or changed, in the order in which to look for them again.
+    pub(super) absent_copies: VecDeque<Root>,
     pub(super) ticks: usize,
     /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// What becomes of the second download. Each is also the name of an offer.
-const CASES: [&str; 6] = ["picked", "narrowed", "removed", "moved", "unplugged", "deleted"];
+/// What becomes of a download. Each is also the name of an offer.
+const CASES: [&str; 7] = ["picked", "narrowed", "removed", "moved", "unplugged", "deleted", "late"];
 
 fn check_second_downloads(send: &[&str]) -> Result<()> {
     let fixture = Fixture::new()?;
@@ -28,14 +28,18 @@ fn check_second_downloads(send: &[&str]) -> Result<()> {
     get(bob, "picked", "other", &["--only", "x"])?;
     get(bob, "narrowed", "in", &["--only", "x"])?;
     ["moved", "removed", "unplugged"].into_iter().try_for_each(|name| get(bob, name, "other", &[]).map(drop))?;
+    std::fs::remove_dir_all(root.join("other/removed"))?;
+    get(bob, "removed", "third", &[])?;
     let deleted = get(bob, "deleted", "other", &[])?;
     at_bob.process.terminate(DEADLINE)?;
-    std::fs::remove_dir_all(root.join("other/removed"))?;
+    std::fs::remove_dir_all(root.join("third"))?;
+    std::fs::rename(root.join("in/late"), root.join("away"))?;
 
     let phone = Device::new(root, "phone", &fixture.cluster.address()?)?;
     phone.link(bob)?;
     let _open = (bob.open(POOL)?, phone.open(POOL)?);
     std::fs::remove_dir_all(root.join("other/unplugged"))?;
+    std::fs::rename(root.join("away"), root.join("in/late"))?;
     bob.must(&["downloads", "delete", deleted["offer"].as_str().context("an id")?, "--yes"])?;
     for name in CASES {
         wait_until(name, DEADLINE, || get(&phone, name, "last", &[]).ok())?;
