@@ -103,6 +103,11 @@ impl HybridClock {
         }
     }
 
+    /// Returns whether every new timestamp will be later than this one.
+    pub(crate) fn has_reached(&self, time: HybridTime) -> bool {
+        time <= self.latest
+    }
+
     /// Returns the newest sort time observed in other devices' entries.
     pub(crate) fn newest_observed(&self) -> HybridTime {
         self.heard

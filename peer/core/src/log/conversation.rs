@@ -206,6 +206,23 @@ impl MessageLog {
         message
     }
 
+    /// Returns this account's amendments that a new one should replace, but that a fast clock has dated after it.
+    pub(crate) fn amendments_dated_after(&self, directory: &Directory, new: &Body) -> Vec<EntryId> {
+        let (target, kind) = match new {
+            Body::Whisper(whisper) => return self.amendments_dated_after(directory, &whisper.said),
+            Body::Edit(edit) => (edit.target, Kind::Edit),
+            Body::Reaction(reaction) => (reaction.target, Kind::Reaction),
+            _ => return Vec::new(),
+        };
+        let own = self.newest_amendments(target, kind).filter(|id| directory.same_account(id.device, self.me));
+        let later = own.filter_map(|id| self.entry(id)).filter(|it| !self.clock.has_reached(it.header.time));
+        let replaced = later.filter(|entry| match (self.plaintext(directory, entry), new) {
+            (Some((Body::Reaction(old), _)), Body::Reaction(new)) => caseless(&old.sign) == caseless(&new.sign),
+            (old, _) => matches!(old, Some((Body::Edit(_), _))),
+        });
+        replaced.map(|entry| entry.id).collect()
+    }
+
     /// Respells a new reaction as this account last added it, or else as the message first got it. Devices of
     /// earlier releases compare reactions byte for byte, and then count the same.
     pub(crate) fn respell_reaction(&self, directory: &Directory, reaction: Reaction) -> Reaction {

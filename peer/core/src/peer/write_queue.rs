@@ -242,6 +242,15 @@ impl WriteQueue {
         body: Body,
         cause: Option<WithdrawalCause>,
     ) -> Option<Arc<StoredEntry>> {
+        let mut outdated = ctx.log.amendments_dated_after(ctx.membership.directory(), &body);
+        let conversation = Conversation { membership: ctx.membership, log: ctx.log };
+        if !outdated.is_empty() && conversation.encrypt_whisper(ctx.local, body.clone()).is_err() {
+            outdated.clear();
+        }
+        for id in outdated {
+            let retraction = self.append(ctx, None, Body::Retract(id), None);
+            self.appended.extend(retraction.map(|entry| AppendedEntry { entry, command: None }));
+        }
         self.prepare_next_entry(ctx);
         let directory = ctx.membership.directory();
         let encrypted = Conversation { membership: ctx.membership, log: ctx.log }.encrypt_whisper(ctx.local, body);

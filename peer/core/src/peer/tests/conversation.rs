@@ -182,6 +182,26 @@ fn whispered_files_are_not_served_to_others_who_know_the_root() {
 }
 
 #[test]
+fn amendment_replaces_one_that_a_fast_clock_has_dated() {
+    let mut world = start_pool(5);
+    let ids =
+        [run_command(&mut world, ANN, Command::Say("one".into())).unwrap(), whisper_to_bob(&mut world, secret_text())];
+    world.nodes[ANN].clock_off_ms = 2 * 86_400_000;
+    for id in ids {
+        for command in [edit(id, "two"), react(id, "yes", false), react(id, "no", false)] {
+            run_command(&mut world, ANN, command).unwrap();
+        }
+        for command in [edit(id, "three"), react(id, "no", true)] {
+            run_command(&mut world, ANNS_PHONE, command).unwrap();
+        }
+        let message = world.peer(BOB).message(id).unwrap();
+        assert_eq!(message.text.text, "three");
+        assert_eq!(message.reactions, [("yes".into(), [world.nodes[ANN].account].into())]);
+    }
+    assert_eq!(world.peer(BOB).log().count(Kind::Retract), 4);
+}
+
+#[test]
 fn edits_and_reactions_give_the_same_message_in_any_order_of_arrival() {
     let mut world = start_pool(5);
     let id = run_command(&mut world, ANN, Command::Say("one".into())).unwrap();
