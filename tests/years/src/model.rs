@@ -18,6 +18,7 @@ pub(crate) struct Model {
     pub(crate) writers: Vec<Device>,
     pub(crate) has_had_retention: bool,
     pub(crate) has_mailbox: bool,
+    pub(crate) may_have_checkpoints: bool,
     /// The sender and name of each offer that was withdrawn, and the device that did so.
     pub(crate) withdrawals: Vec<(Device, String, Device)>,
     /// The mailbox may have damaged the files of the posts before this one, and nobody may have noticed.

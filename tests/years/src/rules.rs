@@ -251,6 +251,10 @@ impl Model {
                     !is_undone || !copies.is_empty() || !self.devices[*device].posts.contains(&number),
                     "rule 1: a thief has erased message {number} on d{device}"
                 );
+                // A thief's checkpoint is refused with all that follows, since earlier releases would delete by it.
+                if post.is_forged && self.may_have_checkpoints && post.files.is_none() && copies.is_empty() {
+                    continue;
+                }
                 let view = match (&post.files, copies.first()) {
                     (None, Some(it)) => format!("{} by {} {:?}", it.text, it.from.author, it.marks.reactions),
                     // A whisper of the same files stands in for the offer.

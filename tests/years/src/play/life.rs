@@ -74,6 +74,7 @@ impl Play<'_> {
                 }
             }
             Life::LongHistory => {
+                self.model.may_have_checkpoints = true;
                 self.close(device, false)?;
                 if self.world.inject(device, Fault::LowThresholds) && self.open(device, is_hurried)? {
                     (0..choice % 20).try_for_each(|_| self.talk(device, Talk::Say, 0))?;
