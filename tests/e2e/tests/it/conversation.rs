@@ -94,25 +94,6 @@ fn whispered_messages_and_files_are_relayed_without_trace_on_the_relay() -> Resu
 }
 
 #[test]
-fn files_of_one_whisper_are_not_served_for_another_persons_whisper_of_the_same() -> Result<()> {
-    let (folder, _cluster, [ann, bob, eve]) = start_pool_with_users(["ann", "bob", "eve"])?;
-    let [file, to] = ["a.txt", "in"].map(|name| folder.path().join(name).to_string_lossy().into_owned());
-    std::fs::write(&file, "the same")?;
-    for (author, own_copies) in [(&ann, 1), (&eve, 0)] {
-        let mut open = [author.open(POOL)?, bob.open(POOL)?];
-        open[0].wait_linked("bob")?;
-        let offer = author.must(&["whisper", "bob", "--file", &file])?;
-        wait_for_event(&mut open[1], "offer")?;
-        bob.must(&["get", field(&offer, "id"), "--to", &to])?;
-        [author, &bob].into_iter().try_for_each(|device| device.must(&["close"]).map(drop))?;
-        let _alone = bob.open(POOL)?;
-        assert_eq!(bob.must(&["offers"])?[0]["seeders"], own_copies);
-        bob.must(&["close"])?;
-    }
-    Ok(())
-}
-
-#[test]
 fn whisper_of_files_that_the_recipient_offers_too_is_listed() -> Result<()> {
     let (folder, _cluster, [ann, bob]) = start_pool_with_users(["ann", "bob"])?;
     let (mut at_ann, _at_bob) = (ann.open(POOL)?, bob.open(POOL)?);

@@ -96,3 +96,31 @@ fn exports_and_searches_list_attachments_and_whispered_ones_on_request() -> Resu
     }
     Ok(())
 }
+
+#[test]
+fn files_of_one_whisper_are_not_served_for_another_persons_whisper_of_the_same() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (root, ann, bob) = (fixture.folder.path(), &fixture.ann, &fixture.bob);
+    let cy = Device::new(root, "cy-laptop", &fixture.cluster.address()?)?;
+    cy.sign_up("cy", "Cy", PASSWORD)?;
+    cy.must_with(&["pool", "join", "-"], &fixture.invite(&[])?)?;
+    std::fs::write(root.join("notes"), "the same")?;
+    for author in [ann, &cy] {
+        let mut open = [author.open(POOL)?, bob.open(POOL)?];
+        open[0].wait_linked("bob-desktop")?;
+        let offer = author.must(&[WHISPER, &[path_as_utf8(&root.join("notes"))?]].concat())?;
+        open[1].wait_for("the offer", DEADLINE, |event| event["event"] == "offer")?;
+        bob.must(&["get", offer["id"].as_str().context("an id")?, "--to", path_as_utf8(&root.join("in"))?])?;
+        open.iter_mut().try_for_each(|it| it.process.terminate(DEADLINE).map(drop))?;
+    }
+    std::fs::remove_file(root.join("notes"))?;
+    let (_at_bob, mut at_cy) = (bob.open(POOL)?, cy.open(POOL)?);
+    at_cy.wait_linked("bob-desktop")?;
+    let get = RunningDownload::start(&cy, "notes", &root.join("guessed"))?;
+    let _at_ann = ann.open(POOL)?;
+    ann.must(&["get", "notes", "--to", path_as_utf8(&root.join("back"))?])?;
+    cy.must(&["close"])?;
+    assert_ne!(get.finish()?.0, Some(0));
+    assert!(root.join("back/notes").exists() && !root.join("guessed/notes").exists());
+    Ok(())
+}
