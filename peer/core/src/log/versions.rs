@@ -58,12 +58,20 @@ impl MessageLog {
         found
     }
 
-    /// Returns the versions of the user's retracted offers that are still to be retracted.
+    /// Returns whether the cluster has yet to say which devices are revoked, so that their retractions may still be undone.
+    #[doc(hidden)]
+    pub fn may_undo_retractions(&self) -> bool {
+        self.late.arrivals.is_detached()
+    }
+
+    /// Returns the versions of the user's retracted offers that are still to be retracted. Our retractions would outlast one
+    /// that is undone, so that does not count yet.
     #[doc(hidden)]
     pub fn versions_to_retract(&self, directory: &Directory) -> BTreeSet<EntryId> {
         let offers = self.endings.keys().map(|(offer, _)| *offer);
-        let retracted = offers
-            .filter(|id| self.is_retracted_by_author(directory, *id) && directory.same_account(id.device, self.me));
+        let is_own = |device| directory.same_account(device, self.me);
+        let is_final = |by| by == self.me || (is_own(by) && !self.may_undo_retractions());
+        let retracted = offers.filter(|id| self.retracting_devices(*id).any(is_final) && is_own(id.device));
         let mut versions = self.with_followed_versions(retracted.collect());
         versions.retain(|id| self.kind(*id) == Some(Kind::FileOffer) && !self.is_retracted(directory, *id));
         versions

@@ -18,6 +18,8 @@ const BATCH_VERSIONS: usize = 32;
 pub(super) struct UnheardVersions {
     /// Whether nothing has ended since the log was last searched for them.
     pub(super) is_checked: bool,
+    /// Whether that search had to leave out other devices' retractions.
+    was_partial: bool,
     /// Those that are to end, the most urgent last, and whether by a retraction.
     due: Vec<(EntryPin, bool)>,
     /// The hashes of all that have been due, so that an end without effect is not repeated.
@@ -139,18 +141,20 @@ impl OpenPool {
 
     /// Ends the versions whose offer the user has ended without knowing of them. Their own device may never return.
     pub(super) fn end_unheard_versions(&mut self) {
-        let UnheardVersions { is_checked, due, .. } = &self.followed.unheard;
-        if (*is_checked && due.is_empty()) || self.peer().has_unwritten_entries() || !self.may_make_versions() {
+        let UnheardVersions { is_checked, was_partial, due, .. } = &self.followed.unheard;
+        let is_partial = self.peer().log().may_undo_retractions();
+        let is_current = *is_checked && (is_partial || !was_partial);
+        if (is_current && due.is_empty()) || self.peer().has_unwritten_entries() || !self.may_make_versions() {
             return;
         }
         let (log, directory) = (self.machine.peer.log(), self.machine.peer.directory());
-        let UnheardVersions { is_checked, due, found, .. } = &mut self.followed.unheard;
+        let UnheardVersions { is_checked, was_partial, due, found, .. } = &mut self.followed.unheard;
         if due.is_empty() {
             let retractions = log.versions_to_retract(directory).into_iter().map(|id| (id, true));
             let withdrawals = log.versions_to_withdraw(directory).into_iter().map(|id| (id, false));
             due.extend(retractions.chain(withdrawals).filter_map(|(id, how)| Some((log.pin_of(id)?, how))));
             due.retain(|(pin, how)| found.insert((pin.hash, *how)));
-            *is_checked = true;
+            (*is_checked, *was_partial) = (true, is_partial);
             if due.is_empty() {
                 return self.report_forgotten_versions();
             }

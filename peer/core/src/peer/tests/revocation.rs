@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::messaging::{all_show_same_texts, linked_world};
-use super::world::{POOL, World};
+use super::world::{POOL, Source, World};
 use crate::*;
 
 const SECOND_US: u64 = 1_000_000;
@@ -87,6 +87,32 @@ fn member_that_holds_later_genuine_entries_raises_the_mark() {
 }
 
 /// Revokes the first device at the cluster, and starts exactly these others.
+#[test]
+fn retraction_in_an_outage_spreads_to_later_versions_once_the_cluster_confirms_its_device() {
+    for is_stolen in [true, false] {
+        let mut world = linked_world(47, &[1, 1]);
+        let first = world.offer_files(0, Source::new(&[("notes", vec![1])]));
+        let manifest = (*Source::new(&[("notes", vec![2])]).manifest).clone();
+        world.submit_command(0, Command::Offer { manifest, name: "files".into() });
+        world.submit_command(0, Command::Transfer(TransferCommand::Withdraw(first, WithdrawalCause::Followed)));
+        world.stop_cluster();
+        let owner = revoke_in_cluster(&mut world, 1);
+        world.run_for(5 * SECOND_US);
+        world.submit_command(1, Command::Transfer(TransferCommand::Retract(first)));
+        world.run_until(10 * SECOND_US, |it| it.peer(0).log().is_retracted(it.peer(0).directory(), first));
+        let due = |it: &World| it.peer(0).log().versions_to_retract(it.peer(0).directory()).len();
+        assert_eq!(due(&world), 0);
+
+        match is_stolen {
+            true => world.deliver_input(0, Input::MemberChanged(owner)),
+            false => world.start_cluster(),
+        }
+        world.run_for(5 * SECOND_US);
+        assert_eq!(world.peer(0).log().is_retracted(world.peer(0).directory(), first), !is_stolen);
+        assert_eq!(due(&world), usize::from(!is_stolen));
+    }
+}
+
 fn revoke_and_run(world: &mut World, owner: &Member, nodes: &[usize]) {
     world.running_nodes().into_iter().for_each(|node| world.kill(node));
     for node in nodes {
