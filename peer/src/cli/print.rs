@@ -232,6 +232,8 @@ pub(super) fn format_offer_with(offer: &OfferView, suffix: &str) -> String {
         offer.whispered_to.as_ref().map(|to| format!("  (whispered to {})", sanitize_line(to))).unwrap_or_default(),
         match offer.seeders {
             _ if let Some(state) = offer.marks.mailbox_files => format!("  ({state})"),
+            0 if offer.marks.asks_mailbox == Some(true) =>
+                "  (no reachable device has it; `get` asks the mailbox)".to_string(),
             0 => "  (no reachable device has it)".to_string(),
             1 => String::new(),
             seeders => format!("  ({seeders} devices have it)"),

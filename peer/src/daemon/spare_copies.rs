@@ -42,7 +42,8 @@ impl PoolDaemon {
     /// Gives up the copy that is served, if there is another. Returns whether there was.
     pub(super) fn serve_spare_copy(&mut self, root: Root) -> bool {
         let (mirror, storage) = (self.home.mirror_path(&self.pool.to_string()), &mut self.storage);
-        let current = storage.sources.get(root).map(|it| (root, first_path(&it)));
+        // One that is missing or changed gets another turn when it is back.
+        let current = storage.sources.get(root).filter(|it| is_intact(it)).map(|it| (root, first_path(&it)));
         let is_untried = |key| current.as_ref() != Some(&key) && !storage.failed_copies.contains(&key);
         let spare = intact_spares(&self.downloads, root, &mirror).find(|(_, it)| is_untried((root, first_path(it))));
         let Some((record, source)) = spare else { return false };

@@ -98,4 +98,9 @@ pub struct OfferMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub mailbox_files: Option<super::queries::MailboxFiles>,
+    /// Set if a download asks the mailbox for the files when no device has them.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub asks_mailbox: Option<bool>,
 }

@@ -152,6 +152,7 @@ fn offer_metadata(peer: &Peer, id: EntryId) -> OfferMetadata {
         edited,
         delivery,
         mailbox_files,
+        asks_mailbox: peer.may_request_by_mailbox(id).then_some(true),
     }
 }
 

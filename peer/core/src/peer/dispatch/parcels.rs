@@ -40,6 +40,11 @@ impl Peer {
         self.parcels.request(offers);
     }
 
+    /// Returns whether a download would ask the mailbox. Only then does it tell what it holds for other devices.
+    pub fn may_request_by_mailbox(&self, offer: EntryId) -> bool {
+        self.log.offer(offer).is_some_and(|offer| self.parcels.may_request(&self.membership, offer))
+    }
+
     /// Returns whether the mailbox holds an offer's files for this device.
     pub fn is_in_mailbox(&self, offer: EntryId) -> bool {
         self.transfers.downloads.mailed.offers.contains(&offer)

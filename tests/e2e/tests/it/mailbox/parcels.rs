@@ -149,6 +149,20 @@ fn damaged_parcel_is_replaced_by_any_holder() -> Result<()> {
 }
 
 #[test]
+fn new_device_hears_that_the_mailbox_may_have_files_that_wait_for_others() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let ([ann, bob, _], sent) = (&fixture.people, fixture.file("chart", 1_000)?);
+    fixture.alone(ann, || fixture.mail(ann, &["send"], "chart", "held"))?;
+    let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
+    phone.link(bob)?;
+    let _open = [bob.open(POOL)?, phone.open(POOL)?];
+    wait_until("the hint", DEADLINE, || (phone.must(&["offers"]).ok()?[0]["asks_mailbox"] == true).then_some(()))?;
+    phone.must(&["get", "chart", "--to", arg(&fixture.path("got"))])?;
+    assert_eq!(fs::read(fixture.path("got/chart"))?, fs::read(sent)?);
+    Ok(())
+}
+
+#[test]
 fn history_of_a_revoked_device_reaches_its_successor_through_another_member() -> Result<()> {
     let fixture = Fixture::new("on", &[])?;
     let ([ann, bob, cat], said) = (&fixture.people, ["from the old phone", "psst"]);

@@ -40,7 +40,7 @@ use crate::api::parcels::{MailedState, ParcelCall, ParcelReply};
 use crate::common::local_device::LocalDevice;
 use crate::common::rng::Rng;
 use crate::common::time::Time;
-use crate::entry::{EntryId, Kind, StoredEntry};
+use crate::entry::{EntryId, FileOffer, Kind, StoredEntry};
 use crate::log::MessageLog;
 use crate::peer::links::Links;
 use crate::peer::membership::Membership;
@@ -161,6 +161,11 @@ impl Parcels {
 
     pub(in crate::peer) fn is_busy(&self) -> bool {
         self.is_busy
+    }
+
+    pub(in crate::peer) fn may_request(&self, membership: &Membership, offer: &FileOffer) -> bool {
+        let has_store = !matches!(self.status, Some(ParcelStatus::NoStore | ParcelStatus::Off));
+        self.is_usable(membership) && holds_files(membership) && has_store && fits(offer)
     }
 
     /// Returns how far the files of one of our offers have come, unless the mailbox has nothing to do with them.
