@@ -153,9 +153,10 @@ fn build_offer_content(
     let (mut items, mut files) = (Vec::<Item>::with_capacity(count), Vec::<Option<SourceFile>>::with_capacity(count));
     let mut unhashed = walked.found.into_iter().peekable();
     while unhashed.peek().is_some() {
-        let batch = unhashed.by_ref().take(HASH_BATCH_FILES).collect();
-        for hashed in hash_files(batch, store, folder, progress).map_err(refused)? {
-            let (item, file) = into_item_and_source(hashed);
+        let batch = Vec::from_iter(unhashed.by_ref().take(HASH_BATCH_FILES));
+        let marks = Vec::from_iter(batch.iter().map(|it| SourceFile::read_change_mark(&it.path)));
+        for (hashed, mark) in hash_files(batch, store, folder, progress).map_err(refused)?.into_iter().zip(marks) {
+            let (item, file) = into_item_and_source(hashed, mark);
             items.push(item);
             files.push(file);
         }
@@ -164,7 +165,7 @@ fn build_offer_content(
 
     let seen = items.iter().zip(&files).filter_map(|(item, file)| {
         let (file, zero_bytes) = (file.as_ref()?, item.size_bytes() - item.stored_bytes());
-        Some((file.path.as_path(), RootRecord::new(&file.stamp, file.root).with_zeros(zero_bytes)))
+        Some((file.path.as_path(), root_record(file).with_zeros(zero_bytes)))
     });
     if let Err(error) = store.put_roots(seen) {
         tracing::warn!(%error, "cannot cache the file hashes; the files will be read again next time");
@@ -194,13 +195,14 @@ fn build_offer_content(
 
 pub(super) fn into_item_and_source(
     HashedFile { found, outboard, zero_bytes }: HashedFile,
+    change_mark: i64,
 ) -> (Item, Option<SourceFile>) {
     let (path, mode) = (found.name, found.mode);
     let Some((stamp, outboard)) = found.stamp.zip(outboard) else {
         return (Item { path, kind: ItemKind::Folder { mode } }, None);
     };
     let kind = ItemKind::File { size_bytes: stamp.size_bytes, root: outboard.root(), zero_bytes, mode };
-    (Item { path, kind }, Some(SourceFile::hashed(found.path, stamp, outboard)))
+    (Item { path, kind }, Some(SourceFile::hashed(found.path, stamp, outboard).with_change_mark(change_mark)))
 }
 
 /// Returns the local paths of an offer's top-level items that hold files.
@@ -209,10 +211,14 @@ pub(super) fn top_paths<'a>(manifest: &Manifest, source: &'a Source) -> BTreeSet
     files.filter_map(|(item, file)| file.as_ref()?.path.ancestors().nth(item.path.len() - 1)).collect()
 }
 
+fn root_record(file: &SourceFile) -> RootRecord {
+    RootRecord::new(&file.stamp, file.root).with_change_mark(file.change_mark)
+}
+
 pub(super) fn source_record(file: &Option<SourceFile>) -> SourceRecord {
     file.as_ref().map_or_else(SourceRecord::default, |file| SourceRecord {
         path: file.path.as_os_str().as_encoded_bytes().to_vec(),
-        seen: Some(RootRecord::new(&file.stamp, file.root)),
+        seen: Some(root_record(file)),
     })
 }
 
@@ -254,7 +260,7 @@ pub(super) fn restore_source(manifest: &Manifest, sources: &[SourceRecord]) -> O
             ItemKind::Folder { .. } => None,
             ItemKind::File { root, .. } => {
                 let seen = source.seen.as_ref().filter(|seen| seen.root() == Some(root))?;
-                Some(SourceFile::new(source.path(), seen.stamp(), root))
+                Some(SourceFile::new(source.path(), seen.stamp(), root).with_change_mark(seen.change_mark))
             }
         });
     }

@@ -129,10 +129,12 @@ impl Checker {
         &self,
         OfferToCheck { manifest, source, following, is_awaited, .. }: &OfferToCheck,
     ) -> Result<Survey, String> {
-        let mut survey = Survey::default();
+        let (mut survey, mut touched) = (Survey::default(), Vec::new());
         for (at, file) in source.files.iter().enumerate().filter_map(|(at, file)| Some((at, file.as_ref()?))) {
             match file.check() {
-                FileCheck::Unchanged => {}
+                // Nobody reads a file that a backup has already, so no read would find the edit.
+                FileCheck::Touched if following.is_some() => touched.push((at, FileCheck::MayDiffer(file.stamp))),
+                FileCheck::Unchanged | FileCheck::Touched => {}
                 FileCheck::Unavailable(why) => {
                     _ = survey.unavailable.get_or_insert_with(|| format!("{} {why}", shown(&file.path)))
                 }
@@ -160,6 +162,7 @@ impl Checker {
         {
             return Err(format!("{} is now unreadable or behind a link", shown(&file.path)));
         }
+        survey.suspects.extend(touched.into_iter().filter(|(at, _)| is_found[*at]));
         found.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         let first_file =
             |wanted| source.files.iter().zip(&is_found).find_map(|(it, is)| it.as_ref().filter(|_| *is == wanted));
@@ -209,13 +212,15 @@ impl Checker {
         let files = old.files.iter().map(|file| file.as_ref().map(SourceFile::duplicate));
         let mut all: Vec<(Item, Option<SourceFile>)> = manifest.items().iter().cloned().zip(files).collect();
         let (mut changed, mut roots) = (Vec::from_iter(survey.dropped), Vec::new());
-        let mut hash = |path: &Path, stamp: &FileStamp| {
-            let record = |it: &Outboard| RootRecord::new(stamp, it.root()).with_zeros(it.zero_bytes());
+        let mut hash = |path: &Path, stamp: &FileStamp, mark: i64| {
+            let record =
+                |it: &Outboard| RootRecord::new(stamp, it.root()).with_change_mark(mark).with_zeros(it.zero_bytes());
             self.hash_settled(path, stamp).inspect(|it| roots.push((path.to_owned(), record(it))))
         };
         for (at, file, check) in suspects {
             let FileCheck::MayDiffer(stamp) = check else { continue };
-            let (outboard, (item, source)) = match hash(&file.path, stamp) {
+            let mark = SourceFile::read_change_mark(&file.path);
+            let (outboard, (item, source)) = match hash(&file.path, stamp, mark) {
                 Ok(outboard) => (outboard, &mut all[at]),
                 Err(why) if offer.following.is_none() => return Err(why),
                 // A busy file keeps its earlier content in this version, and holds up no other.
@@ -229,14 +234,15 @@ impl Checker {
                 item.kind = ItemKind::File { size_bytes: stamp.size_bytes, root, zero_bytes, mode: item.mode() };
                 changed.push(shown(&file.path));
             }
-            *source = Some(SourceFile::hashed(file.path.clone(), *stamp, outboard));
+            *source = Some(SourceFile::hashed(file.path.clone(), *stamp, outboard).with_change_mark(mark));
         }
         for found in survey.added {
+            let mark = SourceFile::read_change_mark(&found.path);
             // A new file that is still being written waits for a later version.
-            let Ok(outboard) = found.stamp.map(|stamp| hash(&found.path, &stamp)).transpose() else { continue };
+            let Ok(outboard) = found.stamp.map(|stamp| hash(&found.path, &stamp, mark)).transpose() else { continue };
             changed.extend(found.stamp.map(|_| shown(&found.path)));
             let zero_bytes = outboard.as_ref().map_or(0, Outboard::zero_bytes);
-            all.push(into_item_and_source(HashedFile { found, outboard, zero_bytes }));
+            all.push(into_item_and_source(HashedFile { found, outboard, zero_bytes }, mark));
         }
         if roots.is_empty() && changed.is_empty() {
             return survey.unavailable.map_or(Ok(Finding::Unchanged), Err);

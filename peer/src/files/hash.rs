@@ -3,7 +3,7 @@
 //! Files are hashed concurrently, and so are the parts of a large file, since a chunk group's hash depends only on its
 //! bytes and position.
 //!
-//! A cached tree is reused while the file's size, mtime and inode are unchanged. The cache is not trusted: group hashes
+//! A cached tree is reused while the file's size, times and inode are unchanged. The cache is not trusted: group hashes
 //! that do not produce the recorded root are recomputed, and the sender verifies every group again when sending it.
 
 use std::fs::{self, File};

@@ -6,13 +6,13 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use rockpool_os::file::{PositionedIo, is_link_error, next_data_offset};
+use rockpool_os::file::{PositionedIo, change_mark, is_link_error, next_data_offset};
 use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{Outboard, ReadFailure, ReadRange, Root, encode_range};
 
@@ -27,6 +27,8 @@ pub struct SourceFile {
     pub stamp: FileStamp,
     /// The BLAKE3 root of the file's content.
     pub root: Root,
+    /// What [`SourceFile::read_change_mark`] gave before an offered file was hashed; otherwise 0.
+    pub(crate) change_mark: i64,
     /// Stays empty for a file of one chunk group, which is verified against its root.
     outboard: OnceLock<Arc<Outboard>>,
     /// Set when a read finds other content, which an edit that preserves the metadata would otherwise hide.
@@ -37,6 +39,8 @@ pub struct SourceFile {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FileCheck {
     Unchanged,
+    /// Only its change time differs: it has another mode or link, or a tool has written it and put its time back.
+    Touched,
     /// The file must be hashed again, and now has this metadata.
     MayDiffer(FileStamp),
     /// The file is missing or cannot be read, for this reason.
@@ -46,7 +50,7 @@ pub(crate) enum FileCheck {
 impl SourceFile {
     /// Creates a source file whose hash tree is loaded or computed on first use.
     pub fn new(path: PathBuf, stamp: FileStamp, root: Root) -> SourceFile {
-        SourceFile { path, stamp, root, outboard: OnceLock::new(), is_suspect: AtomicBool::new(false) }
+        SourceFile { path, stamp, root, change_mark: 0, outboard: OnceLock::new(), is_suspect: AtomicBool::new(false) }
     }
 
     /// Creates a source file with an already computed hash tree.
@@ -54,7 +58,15 @@ impl SourceFile {
         let root = outboard.root();
         let is_needed = outboard.size_bytes() > GROUP_BYTES as u64;
         let outboard = if is_needed { OnceLock::from(Arc::new(outboard)) } else { OnceLock::new() };
-        SourceFile { path, stamp, root, outboard, is_suspect: AtomicBool::new(false) }
+        SourceFile { outboard, ..SourceFile::new(path, stamp, root) }
+    }
+
+    pub(crate) fn read_change_mark(path: &Path) -> i64 {
+        path.symlink_metadata().map_or(0, |found| change_mark(&found))
+    }
+
+    pub(crate) fn with_change_mark(self, change_mark: i64) -> SourceFile {
+        SourceFile { change_mark, ..self }
     }
 
     /// Returns whether the file still exists with the same metadata.
@@ -66,7 +78,11 @@ impl SourceFile {
         match std::fs::symlink_metadata(&self.path) {
             Ok(found) if !found.is_file() => FileCheck::Unavailable("is no longer an ordinary file".into()),
             Ok(found) if FileStamp::of(&found) == self.stamp && !self.is_suspect.load(Ordering::Relaxed) => {
-                FileCheck::Unchanged
+                if change_mark(&found) == self.change_mark {
+                    FileCheck::Unchanged
+                } else {
+                    FileCheck::Touched
+                }
             }
             Ok(found) => FileCheck::MayDiffer(FileStamp::of(&found)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => FileCheck::Unavailable("is missing".into()),
@@ -77,6 +93,7 @@ impl SourceFile {
     /// Returns a copy that shares the hash tree.
     pub(crate) fn duplicate(&self) -> SourceFile {
         SourceFile { outboard: self.outboard.clone(), ..SourceFile::new(self.path.clone(), self.stamp, self.root) }
+            .with_change_mark(self.change_mark)
     }
 
     fn open(&self) -> Result<std::fs::File, ReadFailure> {

@@ -333,7 +333,9 @@ impl RootCache for Store {
         let table = transaction.open_table(ROOT_HASH_CACHE_TABLE).ok()?;
         let found = table.get(path.as_os_str().as_encoded_bytes()).ok()??;
         let record: RootRecord = decode(found.value(), "root").ok()?;
-        let root = (record.stamp() == *stamp).then(|| record.root()).flatten()?;
+        let is_current =
+            record.stamp() == *stamp && record.change_mark == crate::files::SourceFile::read_change_mark(path);
+        let root = is_current.then(|| record.root()).flatten()?;
         Some((root, record.zero_bytes))
     }
 }

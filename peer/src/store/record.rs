@@ -160,6 +160,9 @@ pub struct RootRecord {
     /// Number of bytes in all-zero chunk groups.
     #[prost(uint64, tag = "7")]
     pub zero_bytes: u64,
+    /// The file's change time before it was hashed; 0 if unknown.
+    #[prost(sfixed64, tag = "8")]
+    pub(crate) change_mark: i64,
 }
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
@@ -176,7 +179,12 @@ impl RootRecord {
             device: stamp.device,
             root: root.0.to_vec(),
             zero_bytes: 0,
+            change_mark: 0,
         }
+    }
+
+    pub(crate) fn with_change_mark(self, change_mark: i64) -> RootRecord {
+        RootRecord { change_mark, ..self }
     }
 
     /// Sets the number of bytes in all-zero chunk groups.

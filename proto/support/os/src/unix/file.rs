@@ -93,6 +93,12 @@ pub fn modified_ns(metadata: &Metadata) -> i128 {
     i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec())
 }
 
+/// Returns a number that changes with each write, even if the modification time is put back.
+#[doc(hidden)]
+pub fn change_mark(metadata: &Metadata) -> i64 {
+    metadata.ctime().wrapping_mul(1_000_000_000).wrapping_add(metadata.ctime_nsec())
+}
+
 /// Returns the numbers that change when a file is replaced by another, or zeros on a system without them.
 pub fn device_and_inode(metadata: &Metadata) -> (u64, u64) {
     (metadata.dev(), metadata.ino())

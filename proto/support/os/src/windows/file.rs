@@ -103,6 +103,12 @@ pub fn modified_ns(metadata: &Metadata) -> i128 {
     (i128::from(metadata.last_write_time()) - UNIX_EPOCH_TICKS) * 100
 }
 
+/// Returns zero, since the metadata has no change time.
+#[doc(hidden)]
+pub fn change_mark(_metadata: &Metadata) -> i64 {
+    0
+}
+
 /// Returns zeros, since the metadata of a folder's entries has no such numbers.
 pub fn device_and_inode(_metadata: &Metadata) -> (u64, u64) {
     (0, 0)

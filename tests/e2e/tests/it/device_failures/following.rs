@@ -21,6 +21,25 @@ fn followed_file_modified_during_transfer_arrives_as_its_new_version() -> Result
 }
 
 #[test]
+fn edit_that_keeps_size_and_time_goes_out_when_sent_again_or_followed() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (_open, folder) = (fixture.open_and_link()?, fixture.folder.path());
+    fixture.bob.must(&["accept", "ann", "--to", path_as_utf8(&folder.join("in"))?])?;
+    let path = folder.join("vault");
+    for (byte, words) in [(1, &["send"][..]), (2, &["send", "--follow"]), (3, &[])] {
+        // Large enough for its hash to be cached.
+        let content = vec![byte; 1 << 20];
+        std::fs::write(&path, &content)?;
+        std::fs::File::open(&path)?.set_modified(std::time::UNIX_EPOCH + DEADLINE)?;
+        if !words.is_empty() {
+            fixture.ann.must(&[words, &[path_as_utf8(&path)?]].concat())?;
+        }
+        wait_until("the copy", DEADLINE, || std::fs::read(folder.join("in/vault")).ok().filter(|it| *it == content))?;
+    }
+    Ok(())
+}
+
+#[test]
 fn following_ends_with_a_send_to_another_pool_a_withdrawal_elsewhere_or_leaving() -> Result<()> {
     let fixture = Fixture::new()?;
     let (bob, path) = (&fixture.bob, fixture.folder.path().join("notes"));
