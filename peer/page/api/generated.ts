@@ -200,7 +200,7 @@ export type MessageRef = { id: string, short_id: string };
 
 export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean, muted: boolean };
 
-export type MirrorView = { disk_bytes: number | null, used_bytes: number, offers: number, fetching: number, folder: string };
+export type MirrorView = { disk_bytes: number | null, used_bytes: number, offers: number, fetching: number, lacking: number, folder: string };
 
 export type ModerationRequest =
   | { "what": "show" }

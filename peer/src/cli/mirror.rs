@@ -122,6 +122,9 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         say!("{name} is open, and mirrored in {}", print::format_path(&mirror.folder));
         let (used, limit) = (print::format_bytes(mirror.used_bytes), print::format_bytes(limit));
         say!("offers  {} kept, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);
+        if mirror.lacking > 0 {
+            say!("lacks   {}, for want of room or of a device to fetch from", mirror.lacking);
+        }
     });
     Ok(())
 }

@@ -17,6 +17,10 @@ pub struct MirrorView {
     pub offers: u64,
     /// The number of offers that are not complete yet.
     pub fetching: u64,
+    /// The number of offers that it has not begun, for lack of room or of a device that has them.
+    #[doc(hidden)]
+    #[serde(default)]
+    pub lacking: u64,
     /// The folder that has a subfolder for each offer, named by its id.
     pub folder: PathBuf,
 }

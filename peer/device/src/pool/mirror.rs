@@ -41,6 +41,8 @@ pub(super) struct Mirror {
     /// Their manifests, with which the mirror takes a record back from the user while no seeder is online.
     pub(super) manifests: BTreeMap<Root, Arc<Manifest>>,
     pub(super) shared: SharedFiles,
+    /// The copies whose newest version is larger than the limit.
+    pub(super) outgrown: BTreeSet<Root>,
     /// When an update is due even without news.
     update_at: Time,
     /// The numbers as of the last update.
@@ -59,6 +61,7 @@ impl Mirror {
             unfinished: BTreeSet::new(),
             manifests: BTreeMap::new(),
             shared: SharedFiles::new(),
+            outgrown: BTreeSet::new(),
             update_at: Time::default(),
             usage: MirrorView::default(),
         }
@@ -151,8 +154,14 @@ impl Mirror {
         };
         held.extend(records.iter().map(|&(root, record)| (root, size(root, record))));
 
+        self.outgrown.clear();
         for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
             if must_wait_to_drop(peer, root, record) {
+                if let Some(((_, new), limit)) = offer_versions::current_version(peer, root, record).zip(self.limit)
+                    && disk_bytes(new.size_bytes, new.file_count) > limit.get()
+                {
+                    self.outgrown.insert(root);
+                }
                 candidates.push(Candidate { root, bytes: held[&root], is_available: false, is_complete: true });
             }
         }
@@ -191,6 +200,8 @@ impl Mirror {
         let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();
         self.usage.used_bytes = used_bytes(&held, &self.shared);
         (self.usage.offers, self.usage.fetching) = ((held.len() - fetching) as u64, fetching as u64);
+        self.usage.lacking =
+            by_root.keys().filter(|it| !held.contains_key(it) && !plan.fetch.contains(it)).count() as u64;
         let get = |root: Root| {
             let &(id, offer) = by_root.get(&root)?;
             let destination = Destination { folder: self.folder_of(root), ..Destination::default() };

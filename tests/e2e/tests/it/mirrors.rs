@@ -52,6 +52,25 @@ fn a_pool_is_mirrored_by_its_own_device_while_another_is_open() -> Result<()> {
 }
 
 #[test]
+fn mirror_tells_of_an_offer_that_has_outgrown_it() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (cluster, film) = (Cluster::start(folder.path(), 1)?, folder.path().join("film"));
+    let device = |name| Device::new(folder.path(), name, &cluster.address()?);
+    let (server, laptop) = (device("server")?, device("laptop")?);
+    server.sign_up("ann", "Ann", "correct horse battery staple")?;
+    laptop.link(&server)?;
+    server.must(&["pool", "create", "reef"])?;
+    let (mut open, _at_laptop) = (server.open("reef")?, laptop.open("reef")?);
+    server.must(&["mirror", "reef", "--disk", "1MB"])?;
+    for (size, count) in [(1, "offers"), (2 << 20, "lacking")] {
+        std::fs::write(&film, vec![1; size])?;
+        laptop.must(&["send", film.to_str().context("UTF-8")?])?;
+        wait_until(count, DEADLINE, || (server.must(&["mirror", "reef"]).ok()?[count] == 1).then_some(()))?;
+    }
+    open.wait_for("the warning", DEADLINE, |event| event.to_string().contains("has outgrown the mirror")).map(drop)
+}
+
+#[test]
 fn a_restored_mirror_fills_its_own_folder_and_leaves_the_old_homes_alone() -> Result<()> {
     let (folder, password) = (tempfile::tempdir()?, "correct horse battery staple");
     let (cluster, path) = (Cluster::start(folder.path(), 1)?, |name| folder.path().join(name).display().to_string());

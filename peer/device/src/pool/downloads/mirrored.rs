@@ -14,8 +14,14 @@ impl Downloads {
     pub fn update_mirror(&mut self, open: &mut OpenPool) {
         let awaited = accepting::unlisted_offers(open, &self.manager);
         let Some(mirror) = &mut open.mirror else { return };
-        let mut drops_last_copy = false;
-        for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager, &awaited) {
+        let (mut drops_last_copy, reported) = (false, mirror.outgrown.clone());
+        let requests = mirror.update(open.machine.time(), &open.machine.peer, &self.manager, &awaited);
+        for root in Vec::from_iter(mirror.outgrown.difference(&reported).map(Root::to_string)) {
+            open.warn(format!(
+                "the offer {root:.12} has outgrown the mirror, which keeps no later version of it. Raise --disk"
+            ));
+        }
+        for request in requests {
             if let Request::Get { offer, .. } = &request
                 && let Some(manifest) = open.mirror.as_ref().and_then(|it| it.manifests.get(&offer.root)).cloned()
             {
