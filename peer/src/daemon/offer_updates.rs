@@ -217,7 +217,11 @@ impl PoolDaemon {
                     let why = format!("{changed} changed");
                     let is_news = intact.contains_key(&root)
                         || self.pause_offer(root, why.clone()).is_none_or(|before| !before.ends_with(" changed"));
-                    if is_news && watched.contains(&root) {
+                    let mut later = self.storage.own_offers.range(id..).skip(1);
+                    if is_news
+                        && watched.contains(&root)
+                        && !later.any(|(it, _)| self.have_same_paths_and_readers(id, *it))
+                    {
                         let how = self.open.peer().log().whisper_info(id).map_or("", |_| " as a whisper");
                         self.open.warn(format!(
                             "{why}, and the new content is not shared. To update {offer}, send it again{how}"
@@ -289,12 +293,10 @@ impl PoolDaemon {
 
     /// Offers files. The withdrawals of the offers that they replace follow directly, which marks them as a new version.
     pub(super) fn publish_offer(&mut self, command: Command, mut pending: PendingOffer) {
-        // A whispered offer ends by a retraction, which would erase its caption.
-        let (log, directory) = (self.open.peer().log(), self.open.peer().directory());
-        let has_caption = |id| self.open.peer().offer_as_message(id).is_some_and(|it| !it.text.text.is_empty());
-        let has_words =
-            |id| log.whisper_info(id).is_some() && (log.offer_preview(directory, id).is_some() || has_caption(id));
-        pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some() && !has_words(*id));
+        pending.replaces.retain(|id| {
+            self.replaceable_offer_name(*id).is_some()
+                && self.open.may_replace(&pending.caller, *id, &self.storage.own_offers[id].manifest)
+        });
         let withdrawals = self
             .open
             .withdrawals_for(&pending.caller, &pending.replaces, |id| self.storage.own_offers.contains_key(id));

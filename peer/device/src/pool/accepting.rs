@@ -120,7 +120,9 @@ pub(super) fn decide(open: &OpenPool, manager: &DownloadManager<ApiError>, rule:
     };
     if offer.size_bytes > rule.max_bytes {
         let (name, id) = (sanitize_file_name(offer.name.as_bytes()), offer.root.to_string());
-        let text = format!("{name} ({id:.12}) is larger than the limit for automatic downloads, and was not fetched");
+        let text = format!(
+            "{name} ({id:.12}) is larger than the limit for automatic downloads, and was not fetched. To fetch it: rockpool get {id:.12}"
+        );
         return Decision::Skip(Some(text));
     }
 

@@ -63,6 +63,11 @@ impl Peer {
         })
     }
 
+    /// Returns whether the files of one of this device's offers may be waiting in the mailbox for a reader.
+    pub fn may_wait_in_mailbox(&self, offer: EntryId) -> bool {
+        self.parcels.may_hold(&self.membership, &self.log, offer)
+    }
+
     /// Returns this device's offers whose files the mailbox should hold, and does not.
     pub fn unmailed_offers(&self) -> impl Iterator<Item = (EntryId, MailedState)> {
         let states = self.log.own_offers_after(0).filter_map(|id| Some((id, self.mailed_state(id)?)));

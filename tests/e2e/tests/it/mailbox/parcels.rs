@@ -18,7 +18,8 @@ fn arg(path: &Path) -> &str {
 fn wait_for_state(device: &Device, name: &str, state: &str) -> Result<()> {
     wait_until(&format!("{name} is {state} at {}", device.name), DEADLINE, || {
         let offers = device.must(&["offers"]).ok()?;
-        offers.as_array()?.iter().any(|it| it["name"] == name && it["mailbox_files"] == state).then_some(())
+        let states = offers.as_array()?.iter().filter(|it| it["name"] == name).map(|it| it["mailbox_files"] == state);
+        states.min()?.then_some(())
     })
 }
 
@@ -159,6 +160,25 @@ fn new_device_hears_that_the_mailbox_may_have_files_that_wait_for_others() -> Re
     wait_until("the hint", DEADLINE, || (phone.must(&["offers"]).ok()?[0]["asks_mailbox"] == true).then_some(()))?;
     phone.must(&["get", "chart", "--to", arg(&fixture.path("got"))])?;
     assert_eq!(fs::read(fixture.path("got/chart"))?, fs::read(sent)?);
+    Ok(())
+}
+
+#[test]
+fn file_in_the_mailbox_outlasts_the_next_one_from_its_path() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let ([ann, bob, _], mut sent) = (&fixture.people, Vec::new());
+    for size in [100, 200] {
+        let bytes = fs::read(fixture.file("scan", size)?)?;
+        sent.push((fixture.alone(ann, || fixture.mail(ann, &["whisper", "bob", "--file"], "scan", "held"))?, bytes));
+    }
+    fixture.wait_for_rows(HELD, 2)?;
+    let _open = bob.open(POOL)?;
+    wait_until("both", DEADLINE, || bob.must(&["offers"]).ok()?.get(1).map(drop))?;
+    for (offer, bytes) in sent {
+        let id = text(&offer["id"])?;
+        bob.must(&["get", &id, "--to", arg(&fixture.path(&id))])?;
+        assert_eq!(fs::read(fixture.path(&id).join("scan"))?, bytes);
+    }
     Ok(())
 }
 

@@ -98,6 +98,7 @@ pub(in crate::peer) struct Parcels {
     listed: rules::Parcels,
     /// The parcels of files in the last valid list, which outlast the connection, each with whether it was held.
     last_files: BTreeMap<Bytes, bool>,
+    has_had_list: bool,
     revision: u64,
     status: Option<ParcelStatus>,
     /// Whether the sources, and the next request, must be worked out again.
@@ -133,6 +134,7 @@ impl Parcels {
             is_busy: false,
             listed: BTreeMap::new(),
             last_files: BTreeMap::new(),
+            has_had_list: false,
             revision: 0,
             status: None,
             are_sources_stale: false,
@@ -186,6 +188,14 @@ impl Parcels {
                 .filter(|it| content.is_none() && it.bytes <= offer.size_bytes)
                 .map_or(MailedState::Uploading, |it| it.state),
         })
+    }
+
+    /// Returns whether the files of one of our offers wait in the mailbox, or the cluster has yet to say.
+    pub(in crate::peer) fn may_hold(&self, membership: &Membership, log: &MessageLog, id: EntryId) -> bool {
+        match self.state(membership, log, id) {
+            Some(state) => state == MailedState::Held,
+            None => !self.has_had_list && self.is_enabled && self.wants.covers(membership, log, id),
+        }
     }
 
     // ---- Inputs ------------------------------------------------------------------------------------------------------
@@ -311,7 +321,7 @@ impl Parcels {
         if self.status != Some(ParcelStatus::TooMany) || !request.wants.is_empty() {
             self.has_news |= self.status.replace(status).unwrap_or_default() != status;
         }
-        self.revision = reply.revision;
+        (self.revision, self.has_had_list) = (reply.revision, true);
         if reply.is_unchanged {
             return;
         }
