@@ -60,7 +60,7 @@ export type BoardView =
 
 export type BrowserIceServer = { urls: Array<string>, username: string, credential: string };
 
-export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean, follow?: boolean };
+export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean, follow?: boolean, replace?: boolean };
 
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 

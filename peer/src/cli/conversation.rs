@@ -29,6 +29,9 @@ pub(super) enum ConversationCommand {
         /// Text to show with the files
         #[arg(long, value_name = "TEXT", requires = "file", conflicts_with = "text")]
         caption: Option<String>,
+        /// End your earlier offer of these paths even if its files still wait in the mailbox
+        #[arg(long, requires = "file", conflicts_with = "text")]
+        replace: bool,
         /// The file name for standard input [default: stdin]
         #[arg(long, requires = "file", conflicts_with = "text")]
         name: Option<String>,
@@ -89,10 +92,14 @@ impl ConversationCommand {
             Self::Whisper { who, text, file, .. } if file.is_empty() => {
                 Request::Whisper { to: who, text: message_text(&text)? }
             }
-            Self::Whisper { who, file, caption, .. } => {
+            Self::Whisper { who, file, caption, replace, .. } => {
                 let paths = file.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
-                match caption.map(|caption| Preview { caption, ..Preview::default() }) {
-                    Some(preview) => Request::SendCaptioned(CaptionedOffer::new(paths, Some(who), preview)),
+                match caption.or(replace.then(String::new)).map(|caption| Preview { caption, ..Preview::default() }) {
+                    Some(preview) => {
+                        let mut offer = CaptionedOffer::new(paths, Some(who), preview);
+                        offer.replace = replace;
+                        Request::SendCaptioned(offer)
+                    }
                     None => Request::WhisperFiles { to: who, paths },
                 }
             }

@@ -36,10 +36,13 @@ pub(super) struct SendArgs {
     /// Offer a new version whenever a file changes or is added to these folders, whatever it holds
     #[arg(long)]
     follow: bool,
+    /// End your earlier offer of these paths even if its files still wait in the mailbox
+    #[arg(long)]
+    replace: bool,
 }
 
 pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiError> {
-    let SendArgs { paths, portable, exclude, gitignore, name, caption, follow } = args;
+    let SendArgs { paths, portable, exclude, gitignore, name, caption, follow, replace } = args;
     let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
     let mut local = LocalClient::connect(&context.home).await?;
     if !follow && context.home.ending().is_some_and(|it| it.reason.is_none() && !it.follows_only_on_request) {
@@ -60,10 +63,11 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
     let paths: Vec<PathBuf> = paths.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
     let exclude = Vec::from_iter(exclude.into_iter().flat_map(|text| patterns_of(text, &paths)));
     // Prefer the request that the daemon of an earlier release knows too.
-    let request = match caption.or(follow.then(String::new)) {
+    let request = match caption.or((follow || replace).then(String::new)) {
         Some(caption) => {
             let mut offer = CaptionedOffer::new(paths, None, Preview { caption, ..Preview::default() });
             (offer.portable, offer.exclude, offer.gitignore, offer.follow) = (portable, exclude, gitignore, follow);
+            offer.replace = replace;
             Request::SendCaptioned(offer)
         }
         None if exclude.is_empty() && !gitignore => Request::Send { paths, portable },

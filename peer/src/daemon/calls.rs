@@ -196,6 +196,13 @@ impl PoolDaemon {
             }
             return caller.answer(transfers::offer_at(self.open.peer(), id, self.open.now_ms()).map(Reply::Offered));
         }
+        let open = content.replaces.iter().filter(|id| self.replaceable_offer_name(**id).is_some());
+        let mut replaced = open.map(|id| (*id, &self.storage.own_offers[id].manifest));
+        if let Err(error) =
+            replaced.try_for_each(|(id, old)| self.open.check_replacement(&caller, id, old, &content.manifest))
+        {
+            return caller.answer(Err(error));
+        }
         let command = self.open.offer_command(&caller, content.manifest.clone(), to);
         let own = OwnOffer::new(content.manifest.into(), content.source);
         self.publish_offer(command, PendingOffer { caller, own, replaces: content.replaces, following });

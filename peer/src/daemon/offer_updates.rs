@@ -217,11 +217,7 @@ impl PoolDaemon {
                     let why = format!("{changed} changed");
                     let is_news = intact.contains_key(&root)
                         || self.pause_offer(root, why.clone()).is_none_or(|before| !before.ends_with(" changed"));
-                    let mut later = self.storage.own_offers.range(id..).skip(1);
-                    if is_news
-                        && watched.contains(&root)
-                        && !later.any(|(it, _)| self.have_same_paths_and_readers(id, *it))
-                    {
+                    if is_news && watched.contains(&root) {
                         let how = self.open.peer().log().whisper_info(id).map_or("", |_| " as a whisper");
                         self.open.warn(format!(
                             "{why}, and the new content is not shared. To update {offer}, send it again{how}"
@@ -266,8 +262,11 @@ impl PoolDaemon {
                     let command = self.open.offer_command(&Caller::nobody(), manifest.clone(), to);
                     let own =
                         OwnOffer { pace: pace.after_version(Instant::now()), ..OwnOffer::new(manifest.into(), source) };
-                    let earlier =
-                        outdated.iter().copied().filter(|old| *old < id && self.have_same_paths_and_readers(*old, id));
+                    let earlier = outdated.iter().copied().filter(|old| {
+                        *old < id
+                            && self.have_same_paths_and_readers(*old, id)
+                            && !self.open.peer().may_wait_in_mailbox(*old)
+                    });
                     let (replaces, following) =
                         ([id].into_iter().chain(earlier).collect(), self.open.following(id).cloned());
                     self.publish_offer(command, PendingOffer { caller: Caller::nobody(), own, replaces, following });
@@ -293,10 +292,7 @@ impl PoolDaemon {
 
     /// Offers files. The withdrawals of the offers that they replace follow directly, which marks them as a new version.
     pub(super) fn publish_offer(&mut self, command: Command, mut pending: PendingOffer) {
-        pending.replaces.retain(|id| {
-            self.replaceable_offer_name(*id).is_some()
-                && self.open.may_replace(&pending.caller, *id, &self.storage.own_offers[id].manifest)
-        });
+        pending.replaces.retain(|id| self.replaceable_offer_name(*id).is_some() && !self.open.outlasts_versions(*id));
         let withdrawals = self
             .open
             .withdrawals_for(&pending.caller, &pending.replaces, |id| self.storage.own_offers.contains_key(id));

@@ -11,8 +11,8 @@ use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Outboard};
 
 use super::offers::into_item_and_source;
 use crate::files::{
-    FileCheck, FileStamp, Filter, HashProgress, HashedFile, OutboardFolder, Source, SourceFile, WalkEntry, WalkError,
-    hash_file, walk_filtered,
+    FileCheck, FileStamp, Filter, HashProgress, HashedFile, OutboardFolder, RootCache, Source, SourceFile, WalkEntry,
+    WalkError, hash_file, walk_filtered,
 };
 use crate::store::{RootRecord, Store};
 
@@ -187,10 +187,10 @@ impl Checker {
     }
 
     /// Hashes a file that has not changed since it was surveyed.
-    fn hash_settled(&self, path: &Path, stamp: &FileStamp) -> Result<Outboard, String> {
+    fn hash_settled(&self, path: &Path, stamp: &FileStamp, mark: i64) -> Result<Outboard, String> {
         let hashed = has_stamp(path, stamp).then(|| hash_file(path, stamp, &self.progress));
         match hashed {
-            Some(Ok(outboard)) => {
+            Some(Ok(outboard)) if SourceFile::read_change_mark(path) == mark => {
                 self.folder.keep(&outboard);
                 Ok(outboard)
             }
@@ -215,11 +215,20 @@ impl Checker {
         let mut hash = |path: &Path, stamp: &FileStamp, mark: i64| {
             let record =
                 |it: &Outboard| RootRecord::new(stamp, it.root()).with_change_mark(mark).with_zeros(it.zero_bytes());
-            self.hash_settled(path, stamp).inspect(|it| roots.push((path.to_owned(), record(it))))
+            self.hash_settled(path, stamp, mark).inspect(|it| roots.push((path.to_owned(), record(it))))
         };
+        let mut is_restamped = false;
         for (at, file, check) in suspects {
             let FileCheck::MayDiffer(stamp) = check else { continue };
             let mark = SourceFile::read_change_mark(&file.path);
+            // A check that was cut short has cached what it had read.
+            if (*stamp, mark) != (file.stamp, file.change_mark)
+                && self.store.root(&file.path, stamp).is_some_and(|it| it.0 == file.root)
+            {
+                all[at].1 = Some(SourceFile::new(file.path.clone(), *stamp, file.root).with_change_mark(mark));
+                is_restamped = true;
+                continue;
+            }
             let (outboard, (item, source)) = match hash(&file.path, stamp, mark) {
                 Ok(outboard) => (outboard, &mut all[at]),
                 Err(why) if offer.following.is_none() => return Err(why),
@@ -244,7 +253,7 @@ impl Checker {
             let zero_bytes = outboard.as_ref().map_or(0, Outboard::zero_bytes);
             all.push(into_item_and_source(HashedFile { found, outboard, zero_bytes }, mark));
         }
-        if roots.is_empty() && changed.is_empty() {
+        if roots.is_empty() && changed.is_empty() && !is_restamped {
             return survey.unavailable.map_or(Ok(Finding::Unchanged), Err);
         }
         if let Err(error) = self.store.put_roots(roots.iter().map(|(path, record)| (path.as_path(), record.clone()))) {

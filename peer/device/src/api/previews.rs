@@ -33,6 +33,10 @@ pub struct CaptionedOffer {
     #[doc(hidden)]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub follow: bool,
+    /// Ends the earlier offer of these paths even if its files wait in the mailbox.
+    #[doc(hidden)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub replace: bool,
 }
 
 impl CaptionedOffer {

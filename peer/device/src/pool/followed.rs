@@ -26,6 +26,8 @@ pub(super) struct Followed {
     is_chain_confirmed: bool,
     /// The requests to follow whose files are being hashed.
     requests: Vec<(RequestHandle, Following)>,
+    /// The requests that may end an offer whose files wait in the mailbox.
+    replacing: Vec<RequestHandle>,
 }
 
 impl Followed {
@@ -35,11 +37,14 @@ impl Followed {
             is_chain_confirmed: false,
             unheard: Default::default(),
             requests: Vec::new(),
+            replacing: Vec::new(),
         })
     }
 
     pub(super) fn hold_request(&mut self, offer: &CaptionedOffer, caller: &Caller) {
         self.requests.retain(|(request, _)| !request.is_finished());
+        self.replacing.retain(|request| !request.is_finished());
+        self.replacing.extend(offer.replace.then(|| caller.request_handle()));
         let following = Following {
             given_paths: offer.paths.clone(),
             exclude: offer.exclude.clone(),
@@ -47,7 +52,7 @@ impl Followed {
             portable: offer.portable,
             ..Following::default()
         };
-        self.requests.push((caller.request_handle(), following));
+        self.requests.extend(offer.follow.then(|| (caller.request_handle(), following)));
     }
 }
 
@@ -171,6 +176,13 @@ impl OpenPool {
         self.followed.requests.iter().find(|(request, _)| request.belongs_to(caller)).map(|(_, it)| it.clone())
     }
 
+    /// Returns whether the caller has said that its offer is a version of this one, or goes on following it.
+    pub(super) fn consents_to_replace(&self, caller: &Caller, id: EntryId) -> bool {
+        let was_followed = self.followed.in_pool.iter().any(|it| it.open_version(self.peer()) == Some(id));
+        self.followed.replacing.iter().any(|it| it.belongs_to(caller))
+            || (was_followed && self.wanted_following(caller).is_some())
+    }
+
     /// Returns the open versions of the offers that are followed.
     #[doc(hidden)]
     pub fn followed_offers(&self) -> impl Iterator<Item = EntryId> {
@@ -207,6 +219,7 @@ impl OpenPool {
     }
 
     /// Withdraws a followed offer if an earlier version was retracted elsewhere. The log does not link whispered versions.
+    /// This does not wait for the cluster: sharing must stop at once, and the files are here to be sent again.
     #[doc(hidden)]
     pub fn end_retracted_followings(&mut self) {
         let peer = self.peer();

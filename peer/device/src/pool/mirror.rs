@@ -186,6 +186,8 @@ impl Mirror {
             .count();
         let unavailable = candidates.iter().filter(|it| !it.is_available && !it.is_complete).map(|it| it.root);
         self.queued = plan.fetch.iter().copied().chain(unavailable.filter(|root| !awaited.contains(root))).collect();
+        let coming = BTreeSet::from_iter(held.keys().chain(&plan.fetch));
+        self.usage.lacking = by_root.keys().filter(|root| !coming.contains(root)).count() as u64;
         plan.fetch.truncate(DOWNLOADS_MAX.saturating_sub(busy));
         // A download that is neither idle nor running is being deleted already, or is about to start or end.
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
@@ -200,8 +202,6 @@ impl Mirror {
         let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();
         self.usage.used_bytes = used_bytes(&held, &self.shared);
         (self.usage.offers, self.usage.fetching) = ((held.len() - fetching) as u64, fetching as u64);
-        self.usage.lacking =
-            by_root.keys().filter(|it| !held.contains_key(it) && !plan.fetch.contains(it)).count() as u64;
         let get = |root: Root| {
             let &(id, offer) = by_root.get(&root)?;
             let destination = Destination { folder: self.folder_of(root), ..Destination::default() };

@@ -75,6 +75,7 @@ mod recovery;
 mod recovery_watch;
 mod refusal;
 mod relay_policy;
+mod replacing;
 mod shared_files;
 mod shared_settings;
 mod stored;

@@ -21,9 +21,7 @@ impl OpenPool {
         if to.is_some() && (offer.gitignore || !offer.exclude.is_empty()) {
             return Err(ApiError::new(ErrorCode::Invalid, "a whisper cannot leave files out"));
         }
-        if offer.follow {
-            self.followed.hold_request(offer, caller);
-        }
+        self.followed.hold_request(offer, caller);
         self.held_previews.retain(|(request, _)| !request.is_finished());
         self.held_previews.extend(validate(&offer.preview)?.map(|preview| (caller.request_handle(), preview)));
         Ok(to)

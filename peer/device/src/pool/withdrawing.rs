@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use rockpool_peer_core::names::sanitize_file_name;
-use rockpool_peer_core::{Command, EntryId, Item, Manifest, Root, TransferCommand, WithdrawalCause};
+use rockpool_peer_core::{Command, EntryId, Root, TransferCommand, WithdrawalCause};
 use rockpool_trust::EntryPin;
 
 use super::caller::Caller;
 use super::open::OpenPool;
 use super::{offer_versions, view};
-use crate::api::{ApiError, ErrorCode, Event};
+use crate::api::{ApiError, ErrorCode};
 
 /// The most versions that are ended at a time, which leaves room in the write queue.
 const BATCH_VERSIONS: usize = 32;
@@ -71,31 +71,6 @@ impl OpenPool {
         }
         self.submit(Command::Transfer(TransferCommand::EndVersions(id)), Caller::nobody());
         self.submit(Command::Transfer(TransferCommand::Withdraw(id, WithdrawalCause::Final)), caller);
-    }
-
-    /// Returns whether the caller's new offer ends an earlier one of the same paths, and tells the caller what that means.
-    #[doc(hidden)]
-    pub fn may_replace(&self, caller: &Caller, old: EntryId, manifest: &Manifest) -> bool {
-        let (peer, log) = (self.peer(), self.peer().log());
-        let has_caption = peer.offer_as_message(old).is_some_and(|it| !it.text.text.is_empty());
-        // A whispered offer ends by a retraction, which would erase its caption.
-        if log.whisper_info(old).is_some() && (has_caption || log.offer_preview(peer.directory(), old).is_some()) {
-            return false;
-        }
-        if caller.is_nobody() || self.wanted_following(caller).is_some() || !manifest.items().iter().all(Item::is_file)
-        {
-            return true;
-        }
-        // A scanner gives one name to unrelated files, and the mailbox may have the last copy of the one before.
-        let (stays, root) = (peer.may_wait_in_mailbox(old), manifest.root().to_string());
-        let outcome = match stays {
-            true => format!(
-                "stays open, since the mailbox may have yet to deliver it. To take it back: rockpool withdraw {root:.12}"
-            ),
-            false => "is replaced. Whoever has not fetched it gets only the new one".to_owned(),
-        };
-        caller.event(Event::Warning { text: format!("your earlier offer from this path ({root:.12}) {outcome}") });
-        !stays
     }
 
     /// Returns the withdrawals that make the caller's offer a new version of these. Following has no caller, and names the

@@ -20,7 +20,9 @@ impl Play<'_> {
             Files::Send | Files::Follow => return self.send(device, name, None, act == Files::Follow, choice),
             Files::SendWhisper => return self.send(device, name, Some(other), false, choice),
             Files::Resend => {
-                return self.change_source(device, name, choice).and_then(|()| self.send(device, name, None, false, 0));
+                return self
+                    .change_source(device, name, choice)
+                    .and_then(|()| self.send(device, name, None, false, usize::from(choice >= 30)));
             }
             Files::Overwrite if choice < 90 => {
                 return self.change_source(device, name, choice).and_then(|()| self.world.wait(WHILE));
@@ -132,6 +134,7 @@ impl Play<'_> {
             (_, 80..) if tree.len() > 1 => {
                 json!({ "kind": "send_filtered", "paths": paths, "exclude": ["b"] })
             }
+            (_, 1) => json!({ "kind": "send_captioned", "paths": paths, "replace": true }),
             _ => json!({ "kind": "send", "paths": paths }),
         };
         let excluded = request.get("exclude").map(|_| "b");

@@ -86,7 +86,6 @@ fn member_that_holds_later_genuine_entries_raises_the_mark() {
     world.run_until(120 * SECOND_US, |world| mark(world) == 1 && all_show_same_texts(world, 1));
 }
 
-/// Revokes the first device at the cluster, and starts exactly these others.
 #[test]
 fn retraction_in_an_outage_spreads_to_later_versions_once_the_cluster_confirms_its_device() {
     for is_stolen in [true, false] {
@@ -113,6 +112,7 @@ fn retraction_in_an_outage_spreads_to_later_versions_once_the_cluster_confirms_i
     }
 }
 
+/// Revokes the first device at the cluster, and starts exactly these others.
 fn revoke_and_run(world: &mut World, owner: &Member, nodes: &[usize]) {
     world.running_nodes().into_iter().for_each(|node| world.kill(node));
     for node in nodes {

@@ -164,20 +164,23 @@ fn new_device_hears_that_the_mailbox_may_have_files_that_wait_for_others() -> Re
 }
 
 #[test]
-fn file_in_the_mailbox_outlasts_the_next_one_from_its_path() -> Result<()> {
+fn file_in_the_mailbox_gives_way_to_the_next_one_from_its_path_only_on_request() -> Result<()> {
     let fixture = Fixture::with_files(&[])?;
-    let ([ann, bob, _], mut sent) = (&fixture.people, Vec::new());
-    for size in [100, 200] {
-        let bytes = fs::read(fixture.file("scan", size)?)?;
-        sent.push((fixture.alone(ann, || fixture.mail(ann, &["whisper", "bob", "--file"], "scan", "held"))?, bytes));
-    }
-    fixture.wait_for_rows(HELD, 2)?;
-    let _open = bob.open(POOL)?;
-    wait_until("both", DEADLINE, || bob.must(&["offers"]).ok()?.get(1).map(drop))?;
-    for (offer, bytes) in sent {
-        let id = text(&offer["id"])?;
-        bob.must(&["get", &id, "--to", arg(&fixture.path(&id))])?;
-        assert_eq!(fs::read(fixture.path(&id).join("scan"))?, bytes);
+    let ann = &fixture.people[0];
+    for (name, file, first, again) in [
+        ("scan", "scan", &["whisper", "bob", "--file"][..], &["whisper", "bob", "--file"][..]),
+        ("out", "out/scan", &["send"], &["send", "--follow"]),
+    ] {
+        let path = fixture.file(file, 100).map(|_| fixture.path(name))?;
+        let old = text(&fixture.alone(ann, || fixture.mail(ann, first, name, "held"))?["id"])?;
+        fixture.file(file, 200)?;
+        fixture.alone(ann, || {
+            let is_open = || ann.must(&["offers"]).map(|it| it.to_string().contains(&old));
+            assert!(ann.must(&[again, &[arg(&path)]].concat()).is_err_and(|it| it.to_string().contains("--replace")));
+            assert!(is_open()?);
+            ann.must(&[again, &[arg(&path), "--replace"]].concat())?;
+            wait_until("its end", DEADLINE, || is_open().ok().filter(|it| !it))
+        })?;
     }
     Ok(())
 }

@@ -192,10 +192,9 @@ impl Parcels {
 
     /// Returns whether the files of one of our offers wait in the mailbox, or the cluster has yet to say.
     pub(in crate::peer) fn may_hold(&self, membership: &Membership, log: &MessageLog, id: EntryId) -> bool {
-        match self.state(membership, log, id) {
-            Some(state) => state == MailedState::Held,
-            None => !self.has_had_list && self.is_enabled && self.wants.covers(membership, log, id),
-        }
+        let is_held = log.offer_secret(id).is_some_and(|it| self.last_files.get(&it.parcel_id()[..]) == Some(&true));
+        let is_unknown = !self.has_had_list && self.wants.is_announced(id) && log.offer(id).is_some_and(fits);
+        self.is_enabled && self.wants.covers(membership, log, id) && (is_held || is_unknown)
     }
 
     // ---- Inputs ------------------------------------------------------------------------------------------------------
@@ -321,12 +320,13 @@ impl Parcels {
         if self.status != Some(ParcelStatus::TooMany) || !request.wants.is_empty() {
             self.has_news |= self.status.replace(status).unwrap_or_default() != status;
         }
-        (self.revision, self.has_had_list) = (reply.revision, true);
+        self.revision = reply.revision;
         if reply.is_unchanged {
             return;
         }
         let listed = rules::Parcels::from_iter(reply.parcels.into_iter().map(|it| (it.id.clone(), it)));
         if matches!(status, ParcelStatus::Unspecified | ParcelStatus::TooMany) {
+            self.has_had_list = true;
             let files =
                 listed.values().filter(|it| it.offer.is_some()).map(|it| (it.id.clone(), is_held(it))).collect();
             self.has_news |= std::mem::replace(&mut self.last_files, files) != self.last_files;
