@@ -331,7 +331,9 @@ impl Parcels {
                 listed.values().filter(|it| it.offer.is_some()).map(|it| (it.id.clone(), is_held(it))).collect();
             self.has_news |= std::mem::replace(&mut self.last_files, files) != self.last_files;
         }
-        if let Some(shortage) = self.shortage.as_mut().filter(|_| listed.len() < self.listed.len()) {
+        let is_freed =
+            |old: &Parcel| listed.get(&old.id).is_none_or(|it| it.content.is_none() && old.content.is_some());
+        if let Some(shortage) = self.shortage.as_mut().filter(|_| self.listed.values().any(is_freed)) {
             shortage.retry_at = now;
         }
         if self.has_news || listed.len() != self.listed.len() {
