@@ -12,7 +12,7 @@ use super::local_client::LocalClient;
 use super::signals::Signals;
 use super::stored_pools::MessageSource;
 use super::{Context, delivery, history, print};
-use crate::api::{ApiError, OfferView, ReceiverState, ReceiverView, Reply, Request, UploadView};
+use crate::api::{ApiError, HeldFile, OfferView, ReceiverState, ReceiverView, Reply, Request, UploadView};
 use crate::home::HomeFolder;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -115,13 +115,22 @@ pub(super) async fn confirm_cutting_off(context: &Context, offer: Option<&str>, 
     Ok(())
 }
 
-/// Asks before a withdrawal that cuts somebody off or erases a caption. A script is only told.
+/// Asks before a withdrawal that cuts somebody off, or erases a caption or a last copy. A script is only told.
 pub(super) async fn confirm_withdrawal(context: &Context, text: &str, yes: bool) -> Result<(), ApiError> {
     if yes || context.json {
         return Ok(());
     }
     let mut found = find_open_offers(&context.home, text).await?;
     confirm_cutting_off(context, Some(found.first().map_or(text, |it| &it.id)), false).await?;
+    if let Some(offer) = found.iter().find(|it| it.from.this_device && it.seeders < 2)
+        && is_spooled(&context.home, &offer.id).await?
+    {
+        let what = "deletes the copy that came from a pipe or the page, and no other reachable device has it";
+        match std::io::stdin().is_terminal() {
+            true => confirm(context, &format!("This {what}. Withdraw it?"), false)?,
+            false => note!("Warning: withdrawing {what}"),
+        }
+    }
     let me = match LocalClient::connect(&context.home).await?.request_and_wait(Request::Status, drop).await? {
         Reply::Status(status) => status.me.author,
         other => return Err(unexpected_reply_error(&other)),
@@ -138,6 +147,14 @@ pub(super) async fn confirm_withdrawal(context: &Context, text: &str, yes: bool)
     }
     note!("Warning: withdrawing also erases its caption, since {why}");
     Ok(())
+}
+
+async fn is_spooled(home: &HomeFolder, offer: &str) -> Result<bool, ApiError> {
+    let held = LocalClient::connect(home).await?.request_and_wait(Request::Held { offer: offer.into() }, drop).await;
+    // Nothing else in a home can be offered.
+    let is_in_home =
+        |file: &HeldFile| rockpool_os::name::canonicalize(home.root()).is_ok_and(|it| file.place.starts_with(it));
+    Ok(matches!(held, Ok(Reply::Held(files)) if files.first().is_some_and(is_in_home)))
 }
 
 async fn find_open_offers(home: &HomeFolder, text: &str) -> Result<Vec<OfferView>, ApiError> {
