@@ -29,7 +29,7 @@ pub(super) enum ConversationCommand {
         /// Text to show with the files
         #[arg(long, value_name = "TEXT", requires = "file", conflicts_with = "text")]
         caption: Option<String>,
-        /// End your earlier offer of these paths even if its files still wait in the mailbox
+        /// End your earlier offer of the same paths to the same readers, even if it waits in the mailbox
         #[arg(long, requires = "file", conflicts_with = "text")]
         replace: bool,
         /// The file name for standard input [default: stdin]

@@ -36,7 +36,7 @@ pub(super) struct SendArgs {
     /// Offer a new version whenever a file changes or is added to these folders, whatever it holds
     #[arg(long)]
     follow: bool,
-    /// End your earlier offer of these paths even if its files still wait in the mailbox
+    /// End your earlier offer of the same paths to the same readers, even if it waits in the mailbox
     #[arg(long)]
     replace: bool,
 }

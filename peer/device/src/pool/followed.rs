@@ -28,6 +28,8 @@ pub(super) struct Followed {
     requests: Vec<(RequestHandle, Following)>,
     /// The requests that may end an offer whose files wait in the mailbox.
     replacing: Vec<RequestHandle>,
+    /// For each request to send, the offers that were followed when it came.
+    followed_before: Vec<(RequestHandle, Vec<EntryId>)>,
 }
 
 impl Followed {
@@ -38,6 +40,7 @@ impl Followed {
             unheard: Default::default(),
             requests: Vec::new(),
             replacing: Vec::new(),
+            followed_before: Vec::new(),
         })
     }
 
@@ -141,6 +144,9 @@ impl OpenPool {
     /// that the user should hear of.
     #[doc(hidden)]
     pub fn begin_sending(&mut self, paths: &[String], caller: &Caller) -> Result<Vec<String>, ApiError> {
+        let before = (!caller.is_nobody()).then(|| (caller.request_handle(), self.followed_offers().collect()));
+        self.followed.followed_before.retain(|(request, _)| !request.is_finished());
+        self.followed.followed_before.extend(before);
         for (request, following) in &mut self.followed.requests {
             match request.belongs_to(caller) {
                 true => following.paths = paths.to_vec(),
@@ -176,11 +182,19 @@ impl OpenPool {
         self.followed.requests.iter().find(|(request, _)| request.belongs_to(caller)).map(|(_, it)| it.clone())
     }
 
-    /// Returns whether the caller has said that its offer is a version of this one, or goes on following it.
-    pub(super) fn consents_to_replace(&self, caller: &Caller, id: EntryId) -> bool {
-        let was_followed = self.followed.in_pool.iter().any(|it| it.open_version(self.peer()) == Some(id));
+    #[doc(hidden)]
+    pub fn asks_to_replace(&self, caller: &Caller) -> bool {
         self.followed.replacing.iter().any(|it| it.belongs_to(caller))
-            || (was_followed && self.wanted_following(caller).is_some())
+    }
+
+    /// Returns whether the caller has said that its offer is a version of this one, or following would have made it one.
+    pub(super) fn consents_to_replace(&self, caller: &Caller, id: EntryId) -> bool {
+        self.asks_to_replace(caller)
+            || self
+                .followed
+                .followed_before
+                .iter()
+                .any(|(request, offers)| request.belongs_to(caller) && offers.contains(&id))
     }
 
     /// Returns the open versions of the offers that are followed.

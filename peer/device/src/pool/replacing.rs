@@ -5,10 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Root};
+use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Recipient, Root};
 
 use super::caller::Caller;
 use super::open::OpenPool;
+use super::view;
 use crate::api::{ApiError, ErrorCode, Event};
 
 #[doc(hidden)]
@@ -18,6 +19,30 @@ impl OpenPool {
         let (peer, log) = (self.peer(), self.peer().log());
         let has_caption = || peer.offer_as_message(id).is_some_and(|it| !it.text.text.is_empty());
         log.whisper_info(id).is_some() && (log.offer_preview(peer.directory(), id).is_some() || has_caption())
+    }
+
+    /// Returns those of the offers of the same paths that `--replace` ends, and warns the caller of the others.
+    pub fn replaced_on_request(
+        &self,
+        caller: &Caller,
+        to: Option<Recipient>,
+        earlier: Vec<(EntryId, Root)>,
+    ) -> Vec<EntryId> {
+        let ends = |(id, root): &(EntryId, Root)| {
+            let why = match self.peer().log().whisper_info(*id).map(|it| it.to) == to {
+                false => "it is for other readers",
+                true if self.outlasts_versions(*id) => "its caption would be erased",
+                true => return true,
+            };
+            let text = format!(
+                "your earlier offer {:.12} stays open, since {why}. To end it: rockpool retract {}",
+                root.to_string(),
+                view::message_id(*id)
+            );
+            caller.event(Event::Warning { text });
+            false
+        };
+        earlier.into_iter().filter(ends).map(|(id, _)| id).collect()
     }
 
     /// Refuses the caller's offer if it would take files out of the mailbox unasked.
@@ -43,7 +68,7 @@ impl OpenPool {
             return Ok(());
         }
         let text = format!(
-            "nothing was sent: {earlier} may be waiting in the mailbox, and would end. \
+            "nothing was sent: {earlier} may be waiting in the mailbox for some device, and would end. \
              For a new version, add --replace. To deliver both, give this one another name"
         );
         Err(ApiError::new(ErrorCode::Invalid, text))

@@ -122,6 +122,10 @@ fn sender_hears_of_a_full_quota_and_ended_offers_make_room() -> Result<()> {
     ann.must(&["withdraw", &text(&one["id"])?])?;
     ann.must(&["retract", &text(&small["message"])?])?;
     wait_for_state(ann, "two.bin", "held")?;
+    // A new version makes room too, although the mailbox has as many parcels as before.
+    fixture.file("large.bin", 700_003).and_then(|_| fixture.mail(ann, &["send"], "large.bin", "full"))?;
+    fixture.file("two.bin", 700_004).and_then(|path| ann.must(&["send", "--replace", arg(&path)]))?;
+    wait_for_state(ann, "two.bin", "full")?;
     ann.must(&["close"])?;
     fixture.wait_for_rows(HELD, 1)?;
     fixture.alone(bob, || fixture.mail(bob, &["send"], "bobs.bin", "held"))?;
@@ -182,7 +186,16 @@ fn file_in_the_mailbox_gives_way_to_the_next_one_from_its_path_only_on_request()
             wait_until("its end", DEADLINE, || is_open().ok().filter(|it| !it))
         })?;
     }
-    Ok(())
+    fixture.alone(ann, || {
+        // It is followed, which is consent enough.
+        wait_for_state(ann, "out", "held")?;
+        fixture.file("out/scan", 300).and(fixture.file("out/secret", 1))?;
+        let old = text(&fixture.mail(ann, &["send"], "out", "held")?["id"])?;
+        fixture.mail(ann, &["send", "--exclude", "secret", "--replace"], "out", "held")?;
+        wait_until("its end", DEADLINE, || {
+            ann.must(&["offers"]).ok().filter(|it| !it.to_string().contains(&old)).map(drop)
+        })
+    })
 }
 
 #[test]
@@ -279,6 +292,10 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
     let _open = [ann.open(POOL)?, phone.open(POOL)?];
     wait_until("the offer", DEADLINE, || (phone.must(&["offers"]).ok()?.as_array()?.len() == 3).then_some(()))?;
     assert!(String::from_utf8(plain(&phone, &["withdraw", "tide"])?.stderr)?.contains("erases its caption"));
+    ann.must_with(&["send", "-", "--name", "pipe"], "data")?;
+    assert!(String::from_utf8(plain(ann, &["withdraw", "pipe"])?.stderr)?.contains("came from a pipe"));
+    let whispered = plain(ann, &["whisper", "bob", "--replace", "--file", arg(&fixture.path("flow"))])?;
+    assert!(String::from_utf8(whispered.stderr)?.contains("stays open, since it is for other readers"));
 
     let mut at_bob = bob.open(POOL)?;
     ann.must(&["retract", low["message"].as_str().context("an id")?])?;
