@@ -170,7 +170,7 @@ pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Res
 }
 
 pub(super) async fn withdraw_offer(context: &Context, args: WithdrawArgs) -> Result<(), ApiError> {
-    uploads::confirm_withdrawal(context, &args.offer, args.yes).await?;
+    super::withdrawal::confirm_withdrawal(context, &args.offer, args.yes).await?;
     request_and_print_done(context, Request::Withdraw { offer: args.offer }, "Withdrawn").await?;
     delivery::note_if_alone(context).await;
     if !context.json {

@@ -107,6 +107,7 @@ mod uploads;
 mod votes;
 mod warnings;
 mod web;
+mod withdrawal;
 
 #[doc(hidden)]
 pub use backup::archive::restore_plaintext;

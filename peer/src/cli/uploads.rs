@@ -10,9 +10,8 @@ use super::confirm::confirm;
 use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::signals::Signals;
-use super::stored_pools::MessageSource;
-use super::{Context, delivery, history, print};
-use crate::api::{ApiError, HeldFile, OfferView, ReceiverState, ReceiverView, Reply, Request, UploadView};
+use super::{Context, delivery, print};
+use crate::api::{ApiError, ReceiverState, ReceiverView, Reply, Request, UploadView};
 use crate::home::HomeFolder;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -113,65 +112,6 @@ pub(super) async fn confirm_cutting_off(context: &Context, offer: Option<&str>, 
         None => {}
     }
     Ok(())
-}
-
-/// Asks before a withdrawal that cuts somebody off, or erases a caption or a last copy. A script is only told.
-pub(super) async fn confirm_withdrawal(context: &Context, text: &str, yes: bool) -> Result<(), ApiError> {
-    if yes || context.json {
-        return Ok(());
-    }
-    let mut found = find_open_offers(&context.home, text).await?;
-    confirm_cutting_off(context, Some(found.first().map_or(text, |it| &it.id)), false).await?;
-    if let Some(offer) = found.iter().find(|it| it.from.this_device && it.seeders < 2)
-        && is_spooled(&context.home, &offer.id).await?
-    {
-        let what = "deletes the copy that came from a pipe or the page, and no other reachable device has it";
-        match std::io::stdin().is_terminal() {
-            true => confirm(context, &format!("This {what}. Withdraw it?"), false)?,
-            false => note!("Warning: withdrawing {what}"),
-        }
-    }
-    let me = match LocalClient::connect(&context.home).await?.request_and_wait(Request::Status, drop).await? {
-        Reply::Status(status) => status.me.author,
-        other => return Err(unexpected_reply_error(&other)),
-    };
-    // A mark may follow the author's name. The daemon refuses an offer that only seems to be the user's.
-    found.retain(|it| !it.marks.caption.is_empty() && it.from.author.starts_with(&me));
-    let why = match found.iter().find(|it| !it.from.this_device || it.whispered_to.is_some()) {
-        Some(offer) if offer.from.this_device => "it is a whisper",
-        Some(_) => "another device has sent it",
-        None => return Ok(()),
-    };
-    if std::io::stdin().is_terminal() {
-        return confirm(context, &format!("Its caption is erased too, since {why}. Withdraw it?"), false);
-    }
-    note!("Warning: withdrawing also erases its caption, since {why}");
-    Ok(())
-}
-
-async fn is_spooled(home: &HomeFolder, offer: &str) -> Result<bool, ApiError> {
-    let held = LocalClient::connect(home).await?.request_and_wait(Request::Held { offer: offer.into() }, drop).await;
-    // Nothing else in a home can be offered.
-    let is_in_home =
-        |file: &HeldFile| rockpool_os::name::canonicalize(home.root()).is_ok_and(|it| file.place.starts_with(it));
-    Ok(matches!(held, Ok(Reply::Held(files)) if files.first().is_some_and(is_in_home)))
-}
-
-async fn find_open_offers(home: &HomeFolder, text: &str) -> Result<Vec<OfferView>, ApiError> {
-    let mut source = MessageSource::Open(LocalClient::connect(home).await?);
-    // Most withdrawals are of recent offers.
-    for limit in [1, usize::MAX] {
-        let offers = history::read_offers(&mut source, limit).await.unwrap_or_default();
-        let open = offers.into_iter().filter(|it| it.open).map(|it| it.offer);
-        let meant = match text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            true => Vec::from_iter(open.filter(|it| it.id.starts_with(&text.to_ascii_lowercase()))),
-            false => rockpool_text::best_matches(text.trim_end_matches('/'), open, |it| &it.name),
-        };
-        if !meant.is_empty() {
-            return Ok(meant);
-        }
-    }
-    Ok(Vec::new())
 }
 
 /// Asks before opening the pool with this id closes another from which somebody is fetching, or which has undelivered
