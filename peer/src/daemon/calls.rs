@@ -177,17 +177,15 @@ impl PoolDaemon {
                 equal.rfind(|(_, own)| offers::top_paths(&own.manifest, &own.source) == paths).map(|(id, _)| *id);
         }
         if self.open.asks_to_replace(&caller) {
-            let paths = offers::top_paths(&content.manifest, &content.source);
-            let earlier = self.storage.own_offers.iter().rev().filter(|(id, own)| {
-                offers::top_paths(&own.manifest, &own.source) == paths && self.replaceable_offer_name(**id).is_some()
-            });
-            content.replaces =
-                self.open.replaced_on_request(&caller, to, earlier.map(|(id, own)| (*id, own.root)).collect());
+            let open =
+                self.storage.own_offers.iter().rev().filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
+            let earlier = open.map(|(id, own)| (*id, offers::top_paths(&own.manifest, &own.source)));
+            let mut named = offers::top_paths(&content.manifest, &content.source);
+            named.extend(content.named_paths.iter().map(PathBuf::as_path));
+            content.replaces = self.open.replaced_on_request(&caller, to, &named, earlier);
             existing.take_if(|id| content.replaces.iter().any(|old| old != id));
-            if content.replaces.is_empty() {
-                caller.event(Event::Warning { text: "this replaces no earlier offer".into() });
-            }
         }
+        self.open.warn_of_namesakes(&caller, to, &content.manifest, has_record);
         if let Some(id) = existing {
             // The consent to follow was for the old place.
             if let Some(old) = self.open.following(id).filter(|_| content.is_relocated && following.is_none()).cloned()

@@ -52,6 +52,8 @@ pub(super) struct OfferContent {
     pub(super) replaces: Vec<EntryId>,
     /// Whether this device offers the same content from files that have been moved or touched since.
     pub(super) is_relocated: bool,
+    /// The resolved paths that the caller named, including those that are left out.
+    pub(super) named_paths: BTreeSet<PathBuf>,
     pub(super) ignore_hash: String,
     pub(super) warnings: Vec<String>,
 }
@@ -187,6 +189,7 @@ fn build_offer_content(
         source,
         replaces: Vec::new(),
         is_relocated: false,
+        named_paths: paths.iter().filter_map(|path| rockpool_os::name::canonicalize(path).ok()).collect(),
         ignore_hash: filter.ignore_hash(),
         warnings,
         manifest,

@@ -4,12 +4,13 @@
 //! when its offer ends. Only the user knows whether it is a mere version.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Recipient, Root};
 
 use super::caller::Caller;
 use super::open::OpenPool;
-use super::view;
+use super::{transfers, view};
 use crate::api::{ApiError, ErrorCode, Event};
 
 #[doc(hidden)]
@@ -21,28 +22,67 @@ impl OpenPool {
         log.whisper_info(id).is_some() && (log.offer_preview(peer.directory(), id).is_some() || has_caption())
     }
 
-    /// Returns those of the offers of the same paths that `--replace` ends, and warns the caller of the others.
-    pub fn replaced_on_request(
+    /// Takes the open offers with their paths. Returns those that `--replace` ends, and warns of others that the user may mean.
+    pub fn replaced_on_request<'a>(
         &self,
         caller: &Caller,
         to: Option<Recipient>,
-        earlier: Vec<(EntryId, Root)>,
+        named: &BTreeSet<&'a Path>,
+        earlier: impl Iterator<Item = (EntryId, BTreeSet<&'a Path>)>,
     ) -> Vec<EntryId> {
-        let ends = |(id, root): &(EntryId, Root)| {
-            let why = match self.peer().log().whisper_info(*id).map(|it| it.to) == to {
-                false => "it is for other readers",
-                true if self.outlasts_versions(*id) => "its caption would be erased",
-                true => return true,
-            };
-            let text = format!(
-                "your earlier offer {:.12} stays open, since {why}. To end it: rockpool retract {}",
-                root.to_string(),
-                view::message_id(*id)
-            );
-            caller.event(Event::Warning { text });
-            false
+        let has_within = |outer: &BTreeSet<&Path>, inner: &BTreeSet<&Path>| {
+            inner.iter().flat_map(|it| it.ancestors()).any(|it| outer.contains(it))
         };
-        earlier.into_iter().filter(ends).map(|(id, _)| id).collect()
+        let mut replaced = Vec::new();
+        for (id, paths) in earlier.filter(|(_, paths)| has_within(named, paths) || has_within(paths, named)) {
+            if self.recipient_of(id) != to {
+                self.warn_of_open_offer(caller, id, "it is for other readers");
+            } else if !paths.is_subset(named) {
+                self.warn_of_open_offer(caller, id, "it has other paths");
+            } else if self.outlasts_versions(id) {
+                self.warn_of_open_offer(caller, id, "its caption would be erased");
+            } else {
+                replaced.push(id);
+            }
+        }
+        if replaced.is_empty() {
+            caller.event(Event::Warning { text: "this replaces nothing: your earlier offers stay open".into() });
+        }
+        replaced
+    }
+
+    /// Warns of the user's offers of the same name whose paths are unknown here, so that no version can end them.
+    pub fn warn_of_namesakes(
+        &self,
+        caller: &Caller,
+        to: Option<Recipient>,
+        new: &Manifest,
+        has_record: impl Fn(EntryId) -> bool,
+    ) {
+        let name = transfers::offer_display_name(new);
+        let (peer, me) = (self.peer(), self.peer().device_id());
+        for (id, old) in peer.offers() {
+            if old.name != name || old.manifest_root == new.root() || has_record(id) || self.recipient_of(id) != to {
+                continue;
+            }
+            if id.device == me {
+                self.warn_of_open_offer(caller, id, "this device has no record of it, as after a restore");
+            } else if self.asks_to_replace(caller) && peer.directory().same_account(id.device, me) {
+                self.warn_of_open_offer(caller, id, "another device has sent it");
+            }
+        }
+    }
+
+    fn recipient_of(&self, id: EntryId) -> Option<Recipient> {
+        self.peer().log().whisper_info(id).map(|whisper| whisper.to)
+    }
+
+    fn warn_of_open_offer(&self, caller: &Caller, id: EntryId, why: &str) {
+        let Some(root) = self.peer().log().offer(id).map(|it| it.manifest_root.to_string()) else { return };
+        let message = view::message_id(id);
+        let text =
+            format!("your earlier offer {root:.12} stays open, since {why}. To end it: rockpool retract {message}");
+        caller.event(Event::Warning { text });
     }
 
     /// Refuses the caller's offer if it would take files out of the mailbox unasked.

@@ -222,7 +222,7 @@ fn top_level_name(inside: &[Item]) -> String {
 }
 
 /// Returns an offer's display name.
-fn offer_display_name(manifest: &Manifest) -> String {
+pub(super) fn offer_display_name(manifest: &Manifest) -> String {
     let mut tops: Vec<&FileName> = manifest.items().iter().filter_map(|item| item.path.first()).collect();
     tops.dedup();
     match tops.as_slice() {

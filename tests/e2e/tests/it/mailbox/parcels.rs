@@ -291,11 +291,24 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
     phone.link(ann)?;
     let _open = [ann.open(POOL)?, phone.open(POOL)?];
     wait_until("the offer", DEADLINE, || (phone.must(&["offers"]).ok()?.as_array()?.len() == 3).then_some(()))?;
-    assert!(String::from_utf8(plain(&phone, &["withdraw", "tide"])?.stderr)?.contains("erases its caption"));
+    let warnings = |device, words: &[&str]| -> Result<_> { Ok(String::from_utf8(plain(device, words)?.stderr)?) };
+    let namesake = fixture.file("other/tide", 3)?;
+    assert!(warnings(&phone, &["send", "--replace", arg(&namesake)])?.contains("stays open, since another device"));
+    let warning = warnings(&phone, &["withdraw", &text(&offer["id"])?])?;
+    assert!(warning.contains("erases its caption") && warning.contains("last copy"), "{warning}");
     ann.must_with(&["send", "-", "--name", "pipe"], "data")?;
     assert!(String::from_utf8(plain(ann, &["withdraw", "pipe"])?.stderr)?.contains("came from a pipe"));
     let whispered = plain(ann, &["whisper", "bob", "--replace", "--file", arg(&fixture.path("flow"))])?;
     assert!(String::from_utf8(whispered.stderr)?.contains("stays open, since it is for other readers"));
+    let [kept, secret] = [fixture.file("kept", 4)?, fixture.file("secret", 5)?];
+    let both = text(&ann.must(&["send", arg(&kept), arg(&secret)])?["id"])?;
+    assert!(warnings(ann, &["send", "--replace", arg(&kept)])?.contains("stays open, since it has other paths"));
+    ann.must(&["send", "--replace", arg(&kept), arg(&secret), "--exclude", "secret"])?;
+    wait_until("its end", DEADLINE, || ann.must(&["offers"]).ok().filter(|it| !it.to_string().contains(&both)))?;
+    fixture.mail(ann, &["whisper", "bob", "--file"], "kept", "held")?;
+    fs::remove_file(kept)?;
+    let warning = warnings(ann, &["withdraw", "kept"])?;
+    assert!(warning.contains("to bob") && warning.contains("originals are gone"), "{warning}");
 
     let mut at_bob = bob.open(POOL)?;
     ann.must(&["retract", low["message"].as_str().context("an id")?])?;
