@@ -41,14 +41,16 @@ impl Home {
         now_ms: u64,
         change: impl FnOnce() -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
-        let before = self.settings_in_force()?;
+        let (before, privacy, people) = (self.settings_in_force()?, self.privacy()?, self.ignored_people()?);
         change()?;
         let (after, mut changes) = (self.settings_in_force()?, self.changes());
         for name in before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name)) {
             let known = changes.settings.entry(name.clone()).or_default();
             *known = (now_ms.max(known.0.saturating_add(1)), after.get(name).cloned().unwrap_or_default());
         }
+        // Without its record, the change would last only until another device is met.
         self.write_versioned(FILE_NAME, changes)
+            .inspect_err(|_| _ = (self.save_privacy(privacy), self.save_ignored_people(people)))
     }
 
     /// Applies the settings that are newer than this device's. Returns whether there were any.
