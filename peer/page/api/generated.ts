@@ -186,7 +186,7 @@ export type MailboxFiles =
   | "cluster_full"
   | "no_store";
 
-export type MailboxUploads = { uploading: number, sent_parts: number, problem: MailboxFiles | null };
+export type MailboxUploads = { uploading: number, sent_parts: number, problem: MailboxFiles | null, retractions: number };
 
 export type MapView = { devices: Array<MappedDevice>, links: Array<[number, number]>, own: Array<OwnLink> };
 

@@ -165,6 +165,9 @@ fn read_message(from: impl Read) -> Result<String, ApiError> {
 
 pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Result<(), ApiError> {
     request_and_print_done(context, Request::Retract { message: args.message }, "Retracted").await?;
+    if !context.json {
+        delivery::warn_of_unmailed_retractions(&context.home).await;
+    }
     delivery::note_if_alone(context).await;
     Ok(())
 }
@@ -174,6 +177,7 @@ pub(super) async fn withdraw_offer(context: &Context, args: WithdrawArgs) -> Res
     request_and_print_done(context, Request::Withdraw { offer: args.offer }, "Withdrawn").await?;
     delivery::note_if_alone(context).await;
     if !context.json {
+        delivery::warn_of_unmailed_retractions(&context.home).await;
         note!("A device that has the files, such as a mirror, serves them until the withdrawal reaches it.");
     }
     Ok(())

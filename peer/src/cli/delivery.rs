@@ -214,7 +214,21 @@ async fn finish_uploads(context: &Context) {
     }
 }
 
-async fn warn_of_unmailed_files(home: &HomeFolder) {
+/// Gives the mailbox a moment to take this device's retractions, and warns if it does not.
+pub(super) async fn warn_of_unmailed_retractions(home: &HomeFolder) {
+    let began = Instant::now();
+    while mailbox_uploads(home).await.retractions > 0 {
+        if began.elapsed() > if is_mailbox_busy(home).await { MAILBOX_WAIT } else { RECEIPT_WAIT } {
+            return note!(
+                "Warning: the mailbox may still deliver what you took back. Have the pool open here until it reaches the cluster"
+            );
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn warn_of_what_the_mailbox_lacks(home: &HomeFolder) {
+    warn_of_unmailed_retractions(home).await;
     let state = match mailbox_uploads(home).await {
         MailboxUploads { problem: Some(problem), .. } => problem.to_string(),
         MailboxUploads { uploading: 1.., .. } => "not in the mailbox yet".into(),
@@ -236,7 +250,7 @@ pub(super) async fn confirm_leaving(context: &Context, yes: bool) -> Result<usiz
         finish_uploads(context).await;
     }
     let count = undelivered_after_wait(&context.home).await;
-    warn_of_unmailed_files(&context.home).await;
+    warn_of_what_the_mailbox_lacks(&context.home).await;
     if count > 0 && !context.json {
         match !yes && std::io::stdin().is_terminal() {
             true => confirm(context, &format!("{}. Close the pool anyway?", leaving_text(count)), false)?,
@@ -252,7 +266,7 @@ pub(super) async fn warn_of_leaving(context: &Context) {
         0 => {}
         count => note!("Warning: {}", leaving_text(count)),
     }
-    warn_of_unmailed_files(&context.home).await;
+    warn_of_what_the_mailbox_lacks(&context.home).await;
 }
 
 /// Keeps the pool open after the user has left the chat, until its messages are delivered or a signal arrives.
@@ -261,7 +275,7 @@ pub(super) async fn wait_for_delivery(context: &Context, signals: &mut Signals) 
         () = finish_uploads(context) => {}
         () = signals.next() => {}
     }
-    warn_of_unmailed_files(&context.home).await;
+    warn_of_what_the_mailbox_lacks(&context.home).await;
     let count = undelivered_after_wait(&context.home).await;
     if count == 0 {
         return;

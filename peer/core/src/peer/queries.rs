@@ -133,6 +133,13 @@ impl Peer {
         self.delivery.undelivered_retractions(self.conversation(), self.mailbox.counter())
     }
 
+    /// Counts the messages that the mailbox may still deliver, although we have taken them back. No other device can tell it.
+    #[doc(hidden)]
+    pub fn unmailed_retractions(&self) -> usize {
+        let is_on = self.ledger().is_some_and(|it| it.mailbox_since().is_some());
+        if is_on { self.delivery.unmailed_retractions(&self.log, self.mailbox.counter()) } else { 0 }
+    }
+
     /// Counts the messages and retractions that a member could no longer get once our account's copies and these are lost.
     /// `admitted` lists the devices that the cluster still serves, which a closed pool cannot know.
     #[doc(hidden)]

@@ -134,4 +134,6 @@ pub struct MailboxUploads {
     pub sent_parts: u64,
     /// Why others were refused.
     pub problem: Option<MailboxFiles>,
+    /// The number of messages and offers that the mailbox may deliver until it has this device's retraction or withdrawal.
+    pub retractions: usize,
 }

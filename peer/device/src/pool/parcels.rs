@@ -68,6 +68,11 @@ impl OpenPool {
         let (uploading, refused): (Vec<_>, Vec<_>) =
             self.peer().unmailed_offers().map(|(_, state)| state).partition(|state| *state == MailedState::Uploading);
         let problem = refused.into_iter().max_by_key(|state| *state != MailedState::Unreadable).map(MailboxFiles::from);
-        MailboxUploads { uploading: uploading.len(), sent_parts: self.peer().mailed_part_count(), problem }
+        MailboxUploads {
+            uploading: uploading.len(),
+            sent_parts: self.peer().mailed_part_count(),
+            problem,
+            retractions: self.peer().unmailed_retractions(),
+        }
     }
 }

@@ -281,6 +281,29 @@ fn mailbox_that_was_switched_off_meanwhile_does_not_count_as_delivery() -> Resul
     Ok(())
 }
 
+#[test]
+fn closing_tells_of_a_retraction_that_the_mailbox_lacks() -> Result<()> {
+    let mut fixture = Fixture::new("on", &[])?;
+    let ann = &fixture.people[0];
+    let said = fixture.visit(ann, &[], &[&["say", "oops"]])?;
+    fixture.node.kill9()?;
+    let _open = ann.open(POOL)?;
+    ann.must(&["retract", &text(&said[0]["id"])?])?;
+    let warning = String::from_utf8(ann.command(&["close"])?.output()?.stderr)?;
+    assert!(warning.contains("may still deliver what you took back"), "{warning}");
+    Ok(())
+}
+
+#[test]
+fn privacy_setting_that_cannot_be_recorded_is_not_changed() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let ann = &fixture.people[0];
+    std::fs::create_dir(ann.home.join("shared-settings.json"))?;
+    assert_eq!(ann.run(&["privacy", "--typing", "off"])?.code, Some(6));
+    assert_eq!(ann.must(&["privacy"])?["typing"], true);
+    Ok(())
+}
+
 /// Has `author` say something while only `reader` is online.
 fn say_to(author: &Device, reader: &Device) -> Result<()> {
     let mut open = [author.open(POOL)?, reader.open(POOL)?];

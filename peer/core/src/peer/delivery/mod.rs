@@ -82,6 +82,10 @@ impl DeliveryMarks {
         self.tracker.undelivered_retractions(conversation, mailbox_counter)
     }
 
+    pub(super) fn unmailed_retractions(&self, log: &MessageLog, mailbox_counter: u64) -> usize {
+        self.tracker.unmailed_retractions(log, mailbox_counter)
+    }
+
     pub(super) fn stranded_count(
         &self,
         conversation: Conversation<'_>,

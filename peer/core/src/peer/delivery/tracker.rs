@@ -302,6 +302,13 @@ impl Tracker {
         retracted_messages(log, unsent).into_iter().filter(has_left).collect()
     }
 
+    /// Counts the messages that the mailbox may hold, while it lacks our retraction or withdrawal.
+    pub(super) fn unmailed_retractions(&self, log: &MessageLog, mailbox_counter: u64) -> usize {
+        let (me, last) = (log.local_device_id(), mailbox_counter.max(self.mailed.last_safe(false, true)));
+        let retracted = retracted_messages(log, last.saturating_add(1)..=log.chain_length(me));
+        retracted.iter().filter(|id| id.device != me || id.counter <= last).count()
+    }
+
     /// Returns the messages that some member could no longer get, or no longer learn the retraction of, without these copies.
     pub(super) fn stranded(
         &self,
