@@ -180,9 +180,8 @@ impl PoolDaemon {
             let open =
                 self.storage.own_offers.iter().rev().filter(|(id, _)| self.replaceable_offer_name(**id).is_some());
             let earlier = open.map(|(id, own)| (*id, offers::top_paths(&own.manifest, &own.source)));
-            let mut named = offers::top_paths(&content.manifest, &content.source);
-            named.extend(content.named_paths.iter().map(PathBuf::as_path));
-            content.replaces = self.open.replaced_on_request(&caller, to, &named, earlier);
+            let sent = offers::top_paths(&content.manifest, &content.source);
+            content.replaces = self.open.replaced_on_request(&caller, to, root, &sent, &content.named_paths, earlier);
             existing.take_if(|id| content.replaces.iter().any(|old| old != id));
         }
         self.open.warn_of_namesakes(&caller, to, &content.manifest, has_record);

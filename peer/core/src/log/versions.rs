@@ -77,12 +77,12 @@ impl MessageLog {
         versions
     }
 
-    /// Returns our open offers that following has made.
+    /// Returns our open offers that have replaced another.
     #[doc(hidden)]
-    pub fn open_followed_versions(&self, directory: &Directory) -> BTreeSet<EntryId> {
+    pub fn open_versions(&self, directory: &Directory) -> BTreeSet<EntryId> {
         let offers = self.endings.keys().map(|(offer, _)| *offer).filter(|offer| offer.device == self.me);
-        let followed = offers.flat_map(|id| self.withdrawals_of(id)).filter(|it| it.cause == WithdrawalCause::Followed);
-        followed.filter_map(|it| it.next).filter(|id| !self.is_withdrawn(directory, *id)).collect()
+        let withdrawals = offers.flat_map(|id| self.withdrawals_of(id));
+        withdrawals.filter_map(|it| it.next).filter(|id| !self.is_withdrawn(directory, *id)).collect()
     }
 
     /// Returns our open versions of offers that the user has ended on another branch of our chain.

@@ -33,6 +33,7 @@ impl OpenPool {
                 if self.machine.peer.log().offer(entry.id).is_some() && !view::is_blocked(&self.machine.peer, entry.id)
                 {
                     super::accepting::warn_of_later_device(self, entry.id.device);
+                    self.followed.unheard.is_checked &= entry.id.device != self.peer().device_id();
                 }
                 self.offer_roots.extend(self.machine.peer.log().offer(entry.id).map(|it| (entry.id, it.manifest_root)));
                 super::conversation::entry_event(&self.machine.peer, &entry, self.machine.now_ms()).filter(|news| {

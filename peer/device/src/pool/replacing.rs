@@ -4,8 +4,9 @@
 //! when its offer ends. Only the user knows whether it is a mere version.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Recipient, Root};
 
 use super::caller::Caller;
@@ -23,24 +24,27 @@ impl OpenPool {
     }
 
     /// Takes the open offers with their paths. Returns those that `--replace` ends, and warns of others that the user may mean.
+    /// `named` also has the paths that are left out.
     pub fn replaced_on_request<'a>(
         &self,
         caller: &Caller,
         to: Option<Recipient>,
-        named: &BTreeSet<&'a Path>,
+        new: Root,
+        sent: &BTreeSet<&'a Path>,
+        named: &BTreeSet<PathBuf>,
         earlier: impl Iterator<Item = (EntryId, BTreeSet<&'a Path>)>,
     ) -> Vec<EntryId> {
         let has_within = |outer: &BTreeSet<&Path>, inner: &BTreeSet<&Path>| {
             inner.iter().flat_map(|it| it.ancestors()).any(|it| outer.contains(it))
         };
         let mut replaced = Vec::new();
-        for (id, paths) in earlier.filter(|(_, paths)| has_within(named, paths) || has_within(paths, named)) {
+        for (id, paths) in earlier.filter(|(_, paths)| has_within(sent, paths) || has_within(paths, sent)) {
             if self.recipient_of(id) != to {
-                self.warn_of_open_offer(caller, id, "it is for other readers");
-            } else if !paths.is_subset(named) {
-                self.warn_of_open_offer(caller, id, "it has other paths");
+                self.warn_of_open_offer(caller, id, new, "it is for other readers");
+            } else if !sent.is_subset(&paths) || paths.difference(sent).any(|it| !named.contains(*it)) {
+                self.warn_of_open_offer(caller, id, new, "it has other paths");
             } else if self.outlasts_versions(id) {
-                self.warn_of_open_offer(caller, id, "its caption would be erased");
+                self.warn_of_open_offer(caller, id, new, "its caption would be erased");
             } else {
                 replaced.push(id);
             }
@@ -60,15 +64,18 @@ impl OpenPool {
         has_record: impl Fn(EntryId) -> bool,
     ) {
         let name = transfers::offer_display_name(new);
+        if !transfers::is_file_name(&name) {
+            return;
+        }
         let (peer, me) = (self.peer(), self.peer().device_id());
         for (id, old) in peer.offers() {
             if old.name != name || old.manifest_root == new.root() || has_record(id) || self.recipient_of(id) != to {
                 continue;
             }
             if id.device == me {
-                self.warn_of_open_offer(caller, id, "this device has no record of it, as after a restore");
+                self.warn_of_open_offer(caller, id, new.root(), "this device has no record of it, as after a restore");
             } else if self.asks_to_replace(caller) && peer.directory().same_account(id.device, me) {
-                self.warn_of_open_offer(caller, id, "another device has sent it");
+                self.warn_of_open_offer(caller, id, new.root(), "another device has sent it");
             }
         }
     }
@@ -77,11 +84,17 @@ impl OpenPool {
         self.peer().log().whisper_info(id).map(|whisper| whisper.to)
     }
 
-    fn warn_of_open_offer(&self, caller: &Caller, id: EntryId, why: &str) {
-        let Some(root) = self.peer().log().offer(id).map(|it| it.manifest_root.to_string()) else { return };
-        let message = view::message_id(id);
+    fn warn_of_open_offer(&self, caller: &Caller, id: EntryId, new: Root, why: &str) {
+        let Some(offer) = self.peer().log().offer(id) else { return };
+        let (name, root) = (sanitize_file_name(offer.name.as_bytes()), offer.manifest_root.to_string());
+        // Withdrawing asks before a last copy goes, but ends every offer of the same files.
+        let command =
+            match offer.manifest_root == new || self.peer().open_offers_of(offer.manifest_root).any(|it| it != id) {
+                true => format!("retract {}", view::message_id(id)),
+                false => format!("withdraw {root:.12}"),
+            };
         let text =
-            format!("your earlier offer {root:.12} stays open, since {why}. To end it: rockpool retract {message}");
+            format!("your earlier offer {name} ({root:.12}) stays open, since {why}. To end it: rockpool {command}");
         caller.event(Event::Warning { text });
     }
 

@@ -230,3 +230,8 @@ pub(super) fn offer_display_name(manifest: &Manifest) -> String {
         several => format!("{} items", several.len()),
     }
 }
+
+/// Returns whether an offer's display name is that of its one file or folder, and no mere count.
+pub(super) fn is_file_name(display_name: &str) -> bool {
+    display_name.strip_suffix(" items").is_none_or(|count| count.parse::<usize>().is_err())
+}

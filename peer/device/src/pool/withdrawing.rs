@@ -1,6 +1,6 @@
 //! Withdraws offers. That covers the versions which following has made elsewhere, or before this device was restored.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{Command, EntryId, Root, TransferCommand, WithdrawalCause};
@@ -8,6 +8,7 @@ use rockpool_trust::EntryPin;
 
 use super::caller::Caller;
 use super::open::OpenPool;
+use super::transfers::is_file_name;
 use super::{offer_versions, view};
 use crate::api::{ApiError, ErrorCode};
 
@@ -123,20 +124,29 @@ impl OpenPool {
     /// Warns of versions from before a restore that a later `send` has not replaced. Others may hold their last copy, so only
     /// the user ends them.
     fn report_forgotten_versions(&mut self) {
-        for id in self.peer().log().open_followed_versions(self.peer().directory()) {
-            let peer = &self.machine.peer;
-            let Some(old) = peer.log().offer(id).filter(|_| !peer.serves_offer(id)) else { continue };
-            let is_sent_again = peer.offers().iter().any(|(later, it)| {
-                later.device == id.device && *later > id && it.name == old.name && it.manifest_root != old.manifest_root
-            });
+        let (peer, log) = (&self.machine.peer, self.machine.peer.log());
+        // A tab's files have no paths, and so no versions.
+        let own = peer.offers().into_iter().filter(|(id, _)| id.device == peer.device_id() && !peer.is_tab(id.device));
+        let (served, forgotten): (Vec<_>, Vec<_>) = own.partition(|(id, _)| peer.serves_offer(*id));
+        if forgotten.is_empty() {
+            return;
+        }
+        let newest = BTreeMap::from_iter(served.into_iter().map(|(id, it)| (&it.name, (id, it.manifest_root))));
+        let (versions, mut warnings) = (log.open_versions(peer.directory()), Vec::new());
+        let readers = |id| log.whisper_info(id).map(|it| it.to);
+        for (id, old) in forgotten.into_iter().filter(|(id, it)| versions.contains(id) || is_file_name(&it.name)) {
+            let is_sent_again = newest
+                .get(&old.name)
+                .is_some_and(|&(later, root)| later > id && root != old.manifest_root && readers(later) == readers(id));
             if is_sent_again && self.followed.unheard.reported.insert(old.manifest_root) {
                 let (name, root) = (sanitize_file_name(old.name.as_bytes()), old.manifest_root.to_string());
-                self.warn(format!(
-                    "a version of {name} from before this device was restored is on offer too. \
-                     Get what you need of it, then run: rockpool withdraw {root:.12}"
+                warnings.push(format!(
+                    "an earlier {name} from before this device was restored is on offer too. \
+                     To end it, get what you need of it, then run: rockpool withdraw {root:.12}"
                 ));
             }
         }
+        warnings.into_iter().for_each(|text| self.warn(text));
     }
 
     /// Ends the versions whose offer the user has ended without knowing of them. Their own device may never return.

@@ -282,3 +282,21 @@ fn forgotten_version_that_ends_following_or_stays_open_is_reported() -> Result<(
     follow_docs(&fixture)?;
     at_ann.wait_for("a warning", DEADLINE, |event| event.to_string().contains("is on offer too")).map(drop)
 }
+
+#[test]
+fn forgotten_offer_that_was_never_followed_is_reported_when_it_returns() -> Result<()> {
+    let fixture = Fixture::new()?;
+    let (ann, notes, old) = (&fixture.ann, fixture.folder.path().join("notes"), fixture.folder.path().join("old"));
+    ann.open(POOL)?.process.terminate(DEADLINE)?;
+    std::fs::copy(ann.home.join("store.redb"), &old)?;
+    let (mut at_ann, mut at_bob) = fixture.open_and_link()?;
+    fixture.offer_generated_file("notes", 10, &mut at_bob)?;
+    at_ann.process.terminate(DEADLINE)?;
+    at_bob.process.terminate(DEADLINE)?;
+    std::fs::copy(old, ann.home.join("store.redb"))?;
+    let mut at_ann = ann.open(POOL)?;
+    std::fs::write(&notes, "less")?;
+    ann.must(&["send", path_as_utf8(&notes)?])?;
+    let _at_bob = fixture.bob.open(POOL)?;
+    at_ann.wait_for("a warning", DEADLINE, |event| event.to_string().contains("is on offer too")).map(drop)
+}

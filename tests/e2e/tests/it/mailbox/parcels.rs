@@ -303,7 +303,9 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
     let [kept, secret] = [fixture.file("kept", 4)?, fixture.file("secret", 5)?];
     let both = text(&ann.must(&["send", arg(&kept), arg(&secret)])?["id"])?;
     assert!(warnings(ann, &["send", "--replace", arg(&kept)])?.contains("stays open, since it has other paths"));
+    let apart = ann.must(&["send", arg(&secret)])?;
     ann.must(&["send", "--replace", arg(&kept), arg(&secret), "--exclude", "secret"])?;
+    ann.must(&["withdraw", &text(&apart["id"])?])?;
     wait_until("its end", DEADLINE, || ann.must(&["offers"]).ok().filter(|it| !it.to_string().contains(&both)))?;
     fixture.mail(ann, &["whisper", "bob", "--file"], "kept", "held")?;
     fs::remove_file(kept)?;
