@@ -195,7 +195,7 @@ async fn mailbox_uploads(home: &HomeFolder) -> MailboxUploads {
 }
 
 /// Waits while this device's files make progress into the mailbox.
-async fn finish_uploads(context: &Context) {
+pub(super) async fn finish_uploads(context: &Context) {
     let (mut last, mut moved_at) = (mailbox_uploads(&context.home).await, Instant::now());
     if last.uploading > 0 && !context.json {
         note!("Leaving files in the mailbox first.");
@@ -214,27 +214,31 @@ async fn finish_uploads(context: &Context) {
     }
 }
 
-/// Gives the mailbox a moment to take this device's retractions, and warns if it does not.
-pub(super) async fn warn_of_unmailed_retractions(home: &HomeFolder) {
+/// Gives the mailbox a moment to take this device's retractions, and returns whether it had to warn.
+pub(super) async fn warn_of_unmailed_retractions(home: &HomeFolder) -> bool {
     let began = Instant::now();
     while mailbox_uploads(home).await.retractions > 0 {
         if began.elapsed() > if is_mailbox_busy(home).await { MAILBOX_WAIT } else { RECEIPT_WAIT } {
-            return note!(
+            note!(
                 "Warning: the mailbox may still deliver what you took back. Have the pool open here until it reaches the cluster"
             );
+            return true;
         }
         sleep(POLL_INTERVAL).await;
     }
+    false
 }
 
-async fn warn_of_what_the_mailbox_lacks(home: &HomeFolder) {
-    warn_of_unmailed_retractions(home).await;
+/// Returns whether that includes a retraction.
+pub(super) async fn warn_of_what_the_mailbox_lacks(home: &HomeFolder) -> bool {
+    let lacks_retraction = warn_of_unmailed_retractions(home).await;
     let state = match mailbox_uploads(home).await {
         MailboxUploads { problem: Some(problem), .. } => problem.to_string(),
         MailboxUploads { uploading: 1.., .. } => "not in the mailbox yet".into(),
-        _ => return,
+        _ => return lacks_retraction,
     };
     note!("Warning: some files that you sent are {state}. See: rockpool offers");
+    lacks_retraction
 }
 
 /// Says so if a message that was just written has no linked device or mailbox to go to.
@@ -250,7 +254,9 @@ pub(super) async fn confirm_leaving(context: &Context, yes: bool) -> Result<usiz
         finish_uploads(context).await;
     }
     let count = undelivered_after_wait(&context.home).await;
-    warn_of_what_the_mailbox_lacks(&context.home).await;
+    if warn_of_what_the_mailbox_lacks(&context.home).await && count == 0 {
+        confirm(context, "Close the pool anyway?", yes || context.json || !std::io::stdin().is_terminal())?;
+    }
     if count > 0 && !context.json {
         match !yes && std::io::stdin().is_terminal() {
             true => confirm(context, &format!("{}. Close the pool anyway?", leaving_text(count)), false)?,

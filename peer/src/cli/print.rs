@@ -223,6 +223,8 @@ pub(super) fn format_offer(offer: &OfferView) -> String {
 
 /// Like [`format_offer`], with `suffix` at the end of the first line.
 pub(super) fn format_offer_with(offer: &OfferView, suffix: &str) -> String {
+    let is_unannounced = offer.marks.mailbox_files == Some(crate::api::queries::MailboxFiles::Held)
+        && offer.marks.delivery.as_ref().is_some_and(|it| it.state == crate::api::DeliveryState::Local);
     wrap_to_terminal(format!(
         "{}  {}  {}  from {}{}{}{suffix}{}",
         &offer.id[..offer.id.len().min(12)],
@@ -231,6 +233,7 @@ pub(super) fn format_offer_with(offer: &OfferView, suffix: &str) -> String {
         format_device(&offer.from),
         offer.whispered_to.as_ref().map(|to| format!("  (whispered to {})", sanitize_line(to))).unwrap_or_default(),
         match offer.seeders {
+            _ if is_unannounced => "  (the mailbox has its files, but the offer is only on this device)".to_string(),
             _ if let Some(state) = offer.marks.mailbox_files => format!("  ({state})"),
             0 if offer.marks.asks_mailbox == Some(true) =>
                 "  (no reachable device has it; `get` asks the mailbox)".to_string(),

@@ -85,6 +85,7 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
     };
     let mut total = 0;
     for pool in home.known_pools().unwrap_or_default() {
+        _ = Box::pin(fill_mailbox(context, &pool, open.as_deref(), departure)).await;
         let count = count_after_delivery(home, &pool, open.as_deref(), departure).await.unwrap_or(0);
         total += count;
         warn(context, &pool.name, count, departure);
@@ -93,6 +94,44 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
         total += warn_of_former_pools(context).await.unwrap_or(0);
     }
     Stranded(total)
+}
+
+/// Hands over files and retractions, which no other device does in our place, and warns of the rest.
+async fn fill_mailbox(
+    context: &Context,
+    pool: &KnownPool,
+    open: Option<&str>,
+    departure: Departure,
+) -> Result<(), ApiError> {
+    let (home, id) = (&context.home, PoolId(id_bytes(pool)?));
+    if !departure.affects(id) || departure.lost_copies().in_mailbox {
+        return Ok(());
+    }
+    let finish = async {
+        delivery::finish_uploads(context).await;
+        delivery::warn_of_what_the_mailbox_lacks(home).await;
+    };
+    if open == Some(&pool.pool_id) {
+        finish.await;
+    } else if let Some(what) = owed_to_mailbox(home, id).await?
+        && !(open.is_none()
+            && fetch_ledger(home, pool, id).await.is_some()
+            && visit_mailbox(home, pool, id, finish).await.is_ok())
+    {
+        warn_of_owed(&pool.name, what);
+    }
+    Ok(())
+}
+
+async fn owed_to_mailbox(home: &HomeFolder, id: PoolId) -> Result<Option<&'static str>, ApiError> {
+    let snapshot = Snapshot::take(home, Some(id)).await?;
+    let pool = snapshot.load(id)?;
+    let retractions = pool.has_unmailed_retractions().then_some("still deliver what you took back");
+    Ok(retractions.or(pool.may_have_unmailed_files().then_some("lack files that you sent")))
+}
+
+fn warn_of_owed(pool: &str, what: &str) {
+    note!("Warning: the mailbox of {} may {what}. Only opening the pool here updates it", print::sanitize_line(pool));
 }
 
 /// Warns of what may still wait in the mailboxes of the pools that the account has left.
@@ -114,6 +153,11 @@ pub(super) async fn warn_before_erasing(context: &Context, id: PoolId, name: &st
     let (home, pool) = (&context.home, id.to_string());
     let count = count_in_store(home, id, Departure::Erase.lost_copies(), None).await.unwrap_or(0);
     warn(context, name, count, Departure::Erase);
+    if let Ok(Some(what)) = owed_to_mailbox(home, id).await
+        && home.known_pools().is_ok_and(|all| all.iter().any(|it| it.pool_id == pool))
+    {
+        warn_of_owed(name, what);
+    }
     let trashed = home.trash().items().unwrap_or_default();
     let has_files = |folder: &PathBuf| {
         folder.read_dir().is_ok_and(|mut it| it.next().is_some())
@@ -171,7 +215,7 @@ async fn count_after_delivery(
     // What the mailbox held may have expired or been deleted since, so only a new exchange counts.
     let has_mailbox = Box::pin(fetch_ledger(home, pool, id)).await.is_some_and(|it| it.mailbox_since().is_some());
     let is_confirmed =
-        has_mailbox && (is_open || (open.is_none() && Box::pin(visit_mailbox(home, pool, id)).await.is_ok()));
+        has_mailbox && (is_open || (open.is_none() && Box::pin(visit_mailbox(home, pool, id, async {})).await.is_ok()));
     count_in_store(home, id, LostCopies { in_mailbox: lost.in_mailbox || !is_confirmed, ..lost }, admitted.as_deref())
         .await
 }
@@ -200,12 +244,18 @@ async fn fetch_ledger(home: &HomeFolder, pool: &KnownPool, id: PoolId) -> Option
     cluster.ledger(id).await.ok()
 }
 
-/// Opens a pool for one exchange with its mailbox.
-async fn visit_mailbox(home: &HomeFolder, pool: &KnownPool, id: PoolId) -> Result<(), ApiError> {
+/// Opens a pool for one exchange with its mailbox, and until `finish` is done.
+async fn visit_mailbox(
+    home: &HomeFolder,
+    pool: &KnownPool,
+    id: PoolId,
+    finish: impl Future<Output = ()>,
+) -> Result<(), ApiError> {
     let (cluster, ice_servers) = (cluster_of(home)?, doctor::ice_servers_from_env()?);
     let pool_name = pool.name.clone();
     let options = DaemonOptions { home: home.clone(), cluster, pool: id, pool_name, weak: None, ice_servers };
     let daemon = Daemon::start(options).await?;
     delivery::wait_for_mailbox(home).await;
+    finish.await;
     daemon.stop().await
 }

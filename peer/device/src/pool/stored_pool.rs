@@ -78,6 +78,19 @@ impl StoredPool {
         super::delivery::undelivered_count(self.peer())
     }
 
+    #[doc(hidden)]
+    pub fn has_unmailed_retractions(&self) -> bool {
+        self.peer().unmailed_retractions() > 0
+    }
+
+    /// Returns whether the mailbox takes files, and this device offers some. Only the cluster knows which it still needs.
+    #[doc(hidden)]
+    pub fn may_have_unmailed_files(&self) -> bool {
+        let peer = self.peer();
+        peer.ledger().is_some_and(|it| it.mailbox_files_since().is_some())
+            && peer.offers().iter().any(|(id, _)| id.device == peer.device_id())
+    }
+
     /// Returns the name in the pool's ledger, if it has one.
     pub fn name(&self) -> Option<&str> {
         self.peer().ledger().map(|ledger| ledger.current_name()).filter(|name| !name.is_empty())

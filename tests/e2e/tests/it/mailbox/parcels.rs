@@ -199,6 +199,29 @@ fn file_in_the_mailbox_gives_way_to_the_next_one_from_its_path_only_on_request()
 }
 
 #[test]
+fn leaving_hands_over_the_files_and_retractions_that_another_member_cannot() -> Result<()> {
+    let mut fixture = Fixture::with_files(&[])?;
+    let (sent, [ann, bob, cat]) = (fixture.file("gift", 1_000)?, &fixture.people);
+    fixture.visit(ann, &[], &[])?;
+    let said = fixture.visit(bob, &[], &[&["say", "oops"]])?;
+    let mut open = [bob.open(POOL)?, cat.open(POOL)?];
+    wait_until("the link", DEADLINE, || bob.must(&["status"]).ok()?["linked"].get(0).map(drop))?;
+    fixture.node.kill9()?;
+    bob.must(&["retract", &text(&said[0]["id"])?])?;
+    bob.must(&["send", arg(&sent)])?;
+    let last = text(&bob.must(&["say", "bye"])?["id"])?;
+    wait_until("the receipt", DEADLINE, || bob.must(&["receipts", &last]).ok().filter(|it| it[0]["state"] != "local"))?;
+    open.iter_mut().try_for_each(|it| it.process.terminate(DEADLINE).map(drop))?;
+    fixture.node.start(None)?;
+    fixture.node.wait_ready()?;
+    bob.must(&["pool", "leave", POOL])?;
+    let mut at_ann = ann.open(POOL)?;
+    assert_eq!(fs::read(fixture.fetch(ann, "gift")?)?, fs::read(sent)?);
+    assert!(!ann.must(&["history"])?.to_string().contains("oops"));
+    at_ann.process.terminate(DEADLINE).map(drop)
+}
+
+#[test]
 fn history_of_a_revoked_device_reaches_its_successor_through_another_member() -> Result<()> {
     let fixture = Fixture::new("on", &[])?;
     let ([ann, bob, cat], said) = (&fixture.people, ["from the old phone", "psst"]);
