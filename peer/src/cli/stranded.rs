@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rockpool_device::operations::pools::ensure_trusted;
+use rockpool_device::pool::MailboxDues;
 use rockpool_peer_core::LostCopies;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::Ledger;
@@ -17,7 +18,7 @@ use super::stored_pools::Snapshot;
 use super::{Context, delivery, doctor, print};
 use crate::api::{ApiError, Reply, Request};
 use crate::client::cluster_of;
-use crate::daemon::{Daemon, DaemonOptions};
+use crate::daemon::{Daemon, DaemonOptions, Purpose};
 use crate::home::{HomeFolder, KnownPool};
 
 /// How long to wait for the process that has a pool open, which may be suspended.
@@ -96,7 +97,7 @@ pub(super) async fn deliver_or_warn(context: &Context, departure: Departure) -> 
     Stranded(total)
 }
 
-/// Hands over files and retractions, which no other device does in our place, and warns of the rest.
+/// Leaves our entries and files in the mailbox, which no other device does in our place, and warns of the rest.
 async fn fill_mailbox(
     context: &Context,
     pool: &KnownPool,
@@ -111,26 +112,34 @@ async fn fill_mailbox(
         delivery::finish_uploads(context).await;
         delivery::warn_of_what_the_mailbox_lacks(home).await;
     };
+    let Some(dues) = mailbox_dues(home, id).await? else { return Ok(()) };
     if open == Some(&pool.pool_id) {
         finish.await;
-    } else if let Some(what) = owed_to_mailbox(home, id).await?
-        && !(open.is_none()
-            && fetch_ledger(home, pool, id).await.is_some()
-            && visit_mailbox(home, pool, id, finish).await.is_ok())
+    } else if !(open.is_none()
+        && fetch_ledger(home, pool, id).await.is_some()
+        && visit_mailbox(home, pool, id, finish).await.is_ok())
     {
-        warn_of_owed(&pool.name, what);
+        warn_of_dues(&pool.name, dues);
+    }
+    if dues.has_oversized_offers {
+        let pool = print::sanitize_line(&pool.name);
+        note!(
+            "Warning: in {pool}, some files that you sent are too large for the mailbox. Only devices that have fetched them can pass them on"
+        );
     }
     Ok(())
 }
 
-async fn owed_to_mailbox(home: &HomeFolder, id: PoolId) -> Result<Option<&'static str>, ApiError> {
-    let snapshot = Snapshot::take(home, Some(id)).await?;
-    let pool = snapshot.load(id)?;
-    let retractions = pool.has_unmailed_retractions().then_some("still deliver what you took back");
-    Ok(retractions.or(pool.may_have_unmailed_files().then_some("lack files that you sent")))
+async fn mailbox_dues(home: &HomeFolder, id: PoolId) -> Result<Option<MailboxDues>, ApiError> {
+    Ok(Snapshot::take(home, Some(id)).await?.load(id)?.mailbox_dues())
 }
 
-fn warn_of_owed(pool: &str, what: &str) {
+fn warn_of_dues(pool: &str, dues: MailboxDues) {
+    let what = match dues {
+        MailboxDues { has_retractions: true, .. } => "still deliver what you took back",
+        MailboxDues { has_offers: true, .. } => "lack files that you sent",
+        _ => return,
+    };
     note!("Warning: the mailbox of {} may {what}. Only opening the pool here updates it", print::sanitize_line(pool));
 }
 
@@ -153,10 +162,10 @@ pub(super) async fn warn_before_erasing(context: &Context, id: PoolId, name: &st
     let (home, pool) = (&context.home, id.to_string());
     let count = count_in_store(home, id, Departure::Erase.lost_copies(), None).await.unwrap_or(0);
     warn(context, name, count, Departure::Erase);
-    if let Ok(Some(what)) = owed_to_mailbox(home, id).await
+    if let Ok(Some(dues)) = mailbox_dues(home, id).await
         && home.known_pools().is_ok_and(|all| all.iter().any(|it| it.pool_id == pool))
     {
-        warn_of_owed(name, what);
+        warn_of_dues(name, dues);
     }
     let trashed = home.trash().items().unwrap_or_default();
     let has_files = |folder: &PathBuf| {
@@ -254,7 +263,7 @@ async fn visit_mailbox(
     let (cluster, ice_servers) = (cluster_of(home)?, doctor::ice_servers_from_env()?);
     let pool_name = pool.name.clone();
     let options = DaemonOptions { home: home.clone(), cluster, pool: id, pool_name, weak: None, ice_servers };
-    let daemon = Daemon::start(options).await?;
+    let daemon = Daemon::start_for(Purpose::Delivery, options).await?;
     delivery::wait_for_mailbox(home).await;
     finish.await;
     daemon.stop().await

@@ -31,7 +31,12 @@ pub(super) struct EventLoop {
 }
 
 impl EventLoop {
-    pub(super) async fn start(parts: DaemonParts, lan: Lan, calls: mpsc::Sender<Call>) -> Result<EventLoop, ApiError> {
+    pub(super) async fn start(
+        parts: DaemonParts,
+        lan: Lan,
+        purpose: super::Purpose,
+        calls: mpsc::Sender<Call>,
+    ) -> Result<EventLoop, ApiError> {
         let internal = |error: std::io::Error| ApiError::new(ErrorCode::Internal, format!("starting threads: {error}"));
         let DaemonParts { home, pool, pool_name, mut links, connect } = parts;
         let own_servers = std::mem::take(&mut links.ice_servers);
@@ -48,7 +53,7 @@ impl EventLoop {
             .map_err(|error| ApiError::new(ErrorCode::Disk, format!("cannot listen at {}: {error}", path.display())))?;
 
         let surroundings = Surroundings { environment: Environment::of_system()?, workers, settle_time: SETTLE_TIME };
-        let mut daemon = start::open(loaded, surroundings, &mut events, connect)?;
+        let mut daemon = start::open(loaded, purpose, surroundings, &mut events, connect)?;
         lan.apply_setting(&mut daemon.open);
         let links = Links::new(links, loop_events.clone());
         let socket = SocketServer::start(socket, Queues { calls, loop_events });

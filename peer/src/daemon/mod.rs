@@ -103,6 +103,14 @@ pub struct DaemonParts {
     pub connect: Box<dyn FnOnce(DeviceId) -> ClusterConnection + Send>,
 }
 
+/// Why a pool is opened.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Purpose {
+    Use,
+    /// Only to deliver what was sent, before the device departs. Nothing is downloaded, and no offer gets a version.
+    Delivery,
+}
+
 /// A pool that is open in this process.
 pub struct Daemon {
     calls: mpsc::Sender<Call>,
@@ -112,6 +120,10 @@ pub struct Daemon {
 impl Daemon {
     /// Opens a pool. Succeeds even while the cluster is unreachable.
     pub async fn start(options: DaemonOptions) -> Result<Daemon, ApiError> {
+        Daemon::start_for(Purpose::Use, options).await
+    }
+
+    pub(crate) async fn start_for(purpose: Purpose, options: DaemonOptions) -> Result<Daemon, ApiError> {
         let DaemonOptions { home, cluster, pool, pool_name, weak, ice_servers } = options;
         home.check_device_key()?;
         // Refresh the node list in the background, for failover to nodes added since the last run.
@@ -124,17 +136,17 @@ impl Daemon {
         let links = LinkConfig { ice_servers, ..LinkConfig::default() };
         let connect = Box::new(move |me| connect_to_cluster(cluster, pool, me, weak));
         let lan = home.server()?.map(|server| LanScope::for_cluster(&server.addresses));
-        Daemon::spawn(DaemonParts { home, pool, pool_name, links, connect }, lan).await
+        Daemon::spawn(DaemonParts { home, pool, pool_name, links, connect }, lan, purpose).await
     }
 
     /// Opens a pool with a custom cluster connection, and without discovery on the LAN.
     pub async fn start_parts(parts: DaemonParts) -> Result<Daemon, ApiError> {
-        Daemon::spawn(parts, None).await
+        Daemon::spawn(parts, None, Purpose::Use).await
     }
 
-    async fn spawn(parts: DaemonParts, lan: Option<LanScope>) -> Result<Daemon, ApiError> {
+    async fn spawn(parts: DaemonParts, lan: Option<LanScope>, purpose: Purpose) -> Result<Daemon, ApiError> {
         let (calls, calls_rx) = mpsc::channel(CALLS_QUEUED_MAX);
-        let event_loop = event_loop::EventLoop::start(parts, lan::Lan::new(lan), calls.clone()).await?;
+        let event_loop = event_loop::EventLoop::start(parts, lan::Lan::new(lan), purpose, calls.clone()).await?;
         Ok(Daemon { calls, task: tokio::spawn(event_loop.run(calls_rx)) })
     }
 

@@ -17,6 +17,7 @@ use rockpool_proto::meta::v1 as meta;
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
+use super::Purpose;
 use super::storage::{OwnOffer, Storage, store_error};
 use crate::api::{ApiError, ErrorCode, Reply};
 use crate::home::{Ending, HomeFolder};
@@ -38,6 +39,7 @@ pub(super) enum Output {
 
 /// An open pool together with its storage.
 pub(super) struct PoolDaemon {
+    pub(super) purpose: Purpose,
     pub(super) home: HomeFolder,
     pub(super) pool: PoolId,
     pub(super) pool_name: String,
@@ -69,6 +71,9 @@ pub(super) struct PendingOffer {
 impl PoolDaemon {
     pub(super) fn on_tick(&mut self) {
         self.storage.follow_replaced_offers(self.open.peer());
+        if self.purpose == Purpose::Delivery {
+            return;
+        }
         self.take_main_settings();
         self.schedule_checks();
         self.serve_returned_copies();
@@ -143,7 +148,7 @@ impl PoolDaemon {
                     self.downloads.offers_changed(&self.open);
                     continue;
                 }
-                if !self.open.take_has_new_offers() {
+                if !self.open.take_has_new_offers() || self.purpose == Purpose::Delivery {
                     return None;
                 }
                 self.start_automatic_downloads();

@@ -9,6 +9,7 @@ use rockpool_peer_core::{Command, DeviceKeys, EntryId, Member, RestoredState, Ro
 use rockpool_proto::{DeviceId, PoolId};
 use tokio::sync::mpsc;
 
+use super::Purpose;
 use super::pool_daemon::PoolDaemon;
 use super::spare_copies::{intact_spares, is_intact, source_of};
 use super::storage::{OwnOffer, Storage, may_serve_in_part, store_error};
@@ -53,6 +54,7 @@ pub(super) struct Surroundings {
 
 pub(super) fn open(
     loaded: LoadedState,
+    purpose: Purpose,
     Surroundings { environment, workers, settle_time }: Surroundings,
     loop_events_rx: &mut mpsc::Receiver<LoopEvent>,
     connect: impl FnOnce(DeviceId) -> ClusterConnection,
@@ -70,6 +72,7 @@ pub(super) fn open(
     let spools = home.spools_path(&pool.to_string());
     let trashed_offers = home.trash().mirrored_offers(&home.mirror_path(&pool.to_string()));
     let mut daemon = PoolDaemon {
+        purpose,
         trashed_offers,
         saved_manifests: Default::default(),
         home,
@@ -118,7 +121,9 @@ pub(super) fn open(
     for root in incomplete {
         daemon.open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
     }
-    daemon.downloads.resume(&daemon.open);
+    if purpose == Purpose::Use {
+        daemon.downloads.resume(&daemon.open);
+    }
     if is_store_lost {
         let path = daemon.home.store_path();
         let text = format!(

@@ -51,7 +51,7 @@ impl SteppedDaemon {
         let (sender, mut events) = mpsc::channel(EVENTS_QUEUED_MAX);
         let loaded = start::load(home, pool, pool.to_string(), sender)?;
         let surroundings = Surroundings { environment, workers: Workers::inline(), settle_time: Duration::ZERO };
-        let mut daemon = start::open(loaded, surroundings, &mut events, |_| cluster)?;
+        let mut daemon = start::open(loaded, super::Purpose::Use, surroundings, &mut events, |_| cluster)?;
         daemon.open.apply_lan_setting();
         Ok(SteppedDaemon {
             daemon,

@@ -104,6 +104,8 @@ pub use offer_versions::EarlierDownload;
 pub use open::{CloseReason, OpenOptions, OpenPool, Work};
 pub use paths::LinkPath;
 pub use port::{ClusterConnection, ClusterPort, ClusterReply, connect_to_cluster};
+#[doc(hidden)]
+pub use stored_pool::MailboxDues;
 pub use stored_pool::StoredPool;
 
 #[doc(hidden)]

@@ -21,6 +21,16 @@ pub struct StoredPool {
     machine: Machine,
 }
 
+/// What a pool's mailbox may lack of this device's.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub struct MailboxDues {
+    pub has_retractions: bool,
+    /// Only the cluster knows which of their files it still needs.
+    pub has_offers: bool,
+    pub has_oversized_offers: bool,
+}
+
 impl StoredPool {
     /// Loads a pool, and applies the retention rules and ledger commits that have come due since it was last open.
     /// `persist` must make the resulting records visible in `restored.view`, and need not store them.
@@ -78,17 +88,20 @@ impl StoredPool {
         super::delivery::undelivered_count(self.peer())
     }
 
+    /// Returns `None` if the pool has no mailbox, or this device has written nothing.
     #[doc(hidden)]
-    pub fn has_unmailed_retractions(&self) -> bool {
-        self.peer().unmailed_retractions() > 0
-    }
-
-    /// Returns whether the mailbox takes files, and this device offers some. Only the cluster knows which it still needs.
-    #[doc(hidden)]
-    pub fn may_have_unmailed_files(&self) -> bool {
-        let peer = self.peer();
-        peer.ledger().is_some_and(|it| it.mailbox_files_since().is_some())
-            && peer.offers().iter().any(|(id, _)| id.device == peer.device_id())
+    pub fn mailbox_dues(&self) -> Option<MailboxDues> {
+        let (peer, me) = (self.peer(), self.peer().device_id());
+        let ledger = peer
+            .ledger()
+            .filter(|it| it.mailbox_since().is_some() && peer.log().before(None).any(|id| id.device == me))?;
+        let own = peer.offers().into_iter().filter(|(id, _)| id.device == me && ledger.mailbox_files_since().is_some());
+        let largest = own.map(|(_, offer)| offer.size_bytes).max();
+        Some(MailboxDues {
+            has_retractions: peer.unmailed_retractions() > 0,
+            has_offers: largest.is_some(),
+            has_oversized_offers: largest > Some(rockpool_proto::limits::PARCEL_OFFER_BYTES_MAX),
+        })
     }
 
     /// Returns the name in the pool's ledger, if it has one.

@@ -222,6 +222,30 @@ fn leaving_hands_over_the_files_and_retractions_that_another_member_cannot() -> 
 }
 
 #[test]
+fn logging_out_of_a_closed_pool_neither_accepts_nor_follows() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let [ann, bob, _] = &fixture.people;
+    fixture.file("docs/old", 1).and(fixture.file("gift", 2)).and(fixture.file("slow", 1_000_000))?;
+    fixture.alone(bob, || {
+        bob.must(&["accept", "ann", "--to", arg(&fixture.path("in"))])?;
+        fixture.mail(bob, &["send", "--follow"], "docs", "held")
+    })?;
+    // An unfinished upload keeps the pool open for some seconds.
+    let mut open = bob.open(POOL)?;
+    bob.must(&["limit", "--up", "200kB"])?;
+    bob.must(&["send", arg(&fixture.path("slow"))])?;
+    bob.must(&["close", "--yes"])?;
+    open.process.wait(DEADLINE)?;
+    fixture.alone(ann, || fixture.mail(ann, &["send"], "gift", "held"))?;
+    fixture.file("docs/private", 3)?;
+    bob.must(&["logout"])?;
+    assert!(!fixture.path("in/gift").exists());
+    let docs = fixture.alone(ann, || fixture.fetch(ann, "slow").and_then(|_| fixture.fetch(ann, "docs")))?;
+    assert!(!docs.join("private").exists());
+    Ok(())
+}
+
+#[test]
 fn history_of_a_revoked_device_reaches_its_successor_through_another_member() -> Result<()> {
     let fixture = Fixture::new("on", &[])?;
     let ([ann, bob, cat], said) = (&fixture.people, ["from the old phone", "psst"]);
