@@ -241,6 +241,10 @@ impl Model {
                 continue;
             }
             let mut views = BTreeMap::<String, Vec<Device>>::new();
+            let is_late = || {
+                let mut shown = sights.values().flat_map(|it| &it.messages).filter(|it| post_of(it) == Some(number));
+                shown.all(|it| it.from.author.ends_with("[revoked device]"))
+            };
             let is_reader =
                 |it: &Device| post.to.is_none_or(|to| [to, self.author(post)].contains(&self.devices[*it].person));
             for (device, sight) in sights.iter().filter(|(device, _)| is_reader(device)) {
@@ -251,8 +255,12 @@ impl Model {
                     !is_undone || !copies.is_empty() || !self.devices[*device].posts.contains(&number),
                     "rule 1: a thief has erased message {number} on d{device}"
                 );
-                // A thief's checkpoint is refused with all that follows, since earlier releases would delete by it.
-                if post.is_forged && self.may_have_checkpoints && post.files.is_none() && copies.is_empty() {
+                // A late checkpoint is refused with all that follows, since earlier releases would delete by it.
+                if self.may_have_checkpoints
+                    && post.files.is_none()
+                    && copies.is_empty()
+                    && (post.is_forged || is_late())
+                {
                     continue;
                 }
                 let view = match (&post.files, copies.first()) {
