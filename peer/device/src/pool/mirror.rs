@@ -111,6 +111,7 @@ impl Mirror {
         let finished =
             BTreeSet::from_iter(records.iter().filter(|(_, it)| it.state == RecordState::Finished).map(|it| it.0));
         let is_complete = |root| finished.contains(&root) && peer.serves_download(root);
+        let was_complete = |root| is_complete(root) || (finished.contains(&root) && self.on_disk.contains(&root));
         self.unfinished.retain(|root| self.on_disk.contains(root));
         self.unfinished.extend(records.iter().map(|(root, _)| *root));
         self.unfinished.retain(|root| !finished.contains(root));
@@ -143,6 +144,9 @@ impl Mirror {
                     || peer.seeders_in_reach(root) > 0;
                 candidates.push(Candidate { root, bytes, is_available, is_complete: is_complete(root) });
                 by_root.entry(root).or_insert((id, offer));
+            } else if is_public && was_complete(root) && !is_own(root) {
+                // Nothing is fetched for a blocked author, but one damaged file is no reason to drop the others.
+                candidates.push(Candidate { root, bytes, is_available: false, is_complete: true });
             }
         }
         let size = |root, record: &DownloadRecord| {
@@ -155,7 +159,10 @@ impl Mirror {
         held.extend(records.iter().map(|&(root, record)| (root, size(root, record))));
 
         self.outgrown.clear();
-        for &(root, record) in records.iter().filter(|(root, _)| is_complete(*root)) {
+        for &(root, record) in records
+            .iter()
+            .filter(|(root, _)| is_complete(*root) || (was_complete(*root) && !by_root.contains_key(root)))
+        {
             if must_wait_to_drop(peer, root, record) {
                 if let Some(((_, new), limit)) = offer_versions::current_version(peer, root, record).zip(self.limit)
                     && disk_bytes(new.size_bytes, new.file_count) > limit.get()
