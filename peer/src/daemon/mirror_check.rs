@@ -75,11 +75,13 @@ impl PoolDaemon {
             return;
         }
         let (progress, loop_events) = (Arc::<HashProgress>::default(), self.loop_events.clone());
-        let shared = progress.clone();
+        let (shared, has_found_rot) = (progress.clone(), self.storage.has_found_rot.clone());
         let check = move || {
             due.retain(|(_, source)| !source.files.iter().flatten().all(|file| is_intact(file, &shared)));
+            has_found_rot.fetch_or(!due.is_empty(), Ordering::Relaxed);
             if !shared.cancelled.load(Ordering::Relaxed)
                 && due.into_iter().all(|(root, it)| loop_events.blocking_send(LoopEvent::CopyChanged(root, it)).is_ok())
+                && !has_found_rot.load(Ordering::Relaxed)
                 && let Ok(encoded) = serde_json::to_vec(&pass)
             {
                 // Without the file, the next start begins a pass.

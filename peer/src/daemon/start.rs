@@ -91,6 +91,7 @@ pub(super) fn open(
             check: None,
             mirror_check: None,
             mirror_pass: None,
+            has_found_rot: Default::default(),
             mirror_links: Default::default(),
             doubted_copies: HashMap::new(),
             deferred: Default::default(),

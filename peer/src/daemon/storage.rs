@@ -52,6 +52,8 @@ pub(super) struct Storage {
     pub(super) check: Option<RunningCheck>,
     pub(super) mirror_check: Option<RunningCheck>,
     pub(super) mirror_pass: Option<rockpool_device::pool::MirrorPass>,
+    /// Once set, the pass is not stored, so the next start finds again what could not be repaired.
+    pub(super) has_found_rot: Arc<std::sync::atomic::AtomicBool>,
     pub(super) mirror_links: super::mirror_links::MirrorLinks,
     /// The mirror's copies that could not supply a user's download in full.
     pub(super) doubted_copies: HashMap<Root, Arc<Source>>,

@@ -17,7 +17,7 @@ pub struct MirrorView {
     pub offers: u64,
     /// The number of offers that are not complete yet.
     pub fetching: u64,
-    /// The number of offers that it has not begun, for lack of room or of a device that has them.
+    /// The number of offers that it neither has whole nor fetches.
     #[doc(hidden)]
     #[serde(default)]
     pub lacking: u64,

@@ -43,6 +43,8 @@ pub(super) struct Mirror {
     pub(super) shared: SharedFiles,
     /// The copies whose newest version is larger than the limit.
     pub(super) outgrown: BTreeSet<Root>,
+    /// The damaged copies of blocked authors' offers, which are repaired once the block ends.
+    unrepaired: BTreeSet<Root>,
     /// When an update is due even without news.
     update_at: Time,
     /// The numbers as of the last update.
@@ -62,6 +64,7 @@ impl Mirror {
             manifests: BTreeMap::new(),
             shared: SharedFiles::new(),
             outgrown: BTreeSet::new(),
+            unrepaired: BTreeSet::new(),
             update_at: Time::default(),
             usage: MirrorView::default(),
         }
@@ -115,6 +118,7 @@ impl Mirror {
         self.unfinished.retain(|root| self.on_disk.contains(root));
         self.unfinished.extend(records.iter().map(|(root, _)| *root));
         self.unfinished.retain(|root| !finished.contains(root));
+        let (unrepaired, mut left_to_user) = (std::mem::take(&mut self.unrepaired), BTreeSet::new());
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
             // The user's own download stands in for a copy while it is served. A partial or failed one hands the record back.
@@ -147,6 +151,9 @@ impl Mirror {
             } else if is_public && was_complete(root) && !is_own(root) {
                 // Nothing is fetched for a blocked author, but one damaged file is no reason to drop the others.
                 candidates.push(Candidate { root, bytes, is_available: false, is_complete: true });
+                self.unrepaired.insert(root);
+            } else if is_public && is_wanted && !peer.serves_download(root) {
+                left_to_user.insert(root);
             }
         }
         let size = |root, record: &DownloadRecord| {
@@ -174,7 +181,7 @@ impl Mirror {
         }
         let mut plan = plan(self.limit.map_or(0, NonZeroU64::get), &candidates, &held, &self.shared);
 
-        let is_retry_due = self.retry_at <= now;
+        let is_retry_due = self.retry_at <= now || !unrepaired.is_subset(&self.unrepaired);
         if is_retry_due {
             self.retry_at = now.after(RETRY_INTERVAL);
         }
@@ -194,7 +201,9 @@ impl Mirror {
         let unavailable = candidates.iter().filter(|it| !it.is_available && !it.is_complete).map(|it| it.root);
         self.queued = plan.fetch.iter().copied().chain(unavailable.filter(|root| !awaited.contains(root))).collect();
         let coming = BTreeSet::from_iter(held.keys().chain(&plan.fetch));
-        self.usage.lacking = by_root.keys().filter(|root| !coming.contains(root)).count() as u64;
+        self.usage.lacking =
+            by_root.keys().filter(|root| !coming.contains(root)).chain(&left_to_user).chain(&self.unrepaired).count()
+                as u64;
         plan.fetch.truncate(DOWNLOADS_MAX.saturating_sub(busy));
         // A download that is neither idle nor running is being deleted already, or is about to start or end.
         plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
@@ -208,7 +217,8 @@ impl Mirror {
 
         let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();
         self.usage.used_bytes = used_bytes(&held, &self.shared);
-        (self.usage.offers, self.usage.fetching) = ((held.len() - fetching) as u64, fetching as u64);
+        (self.usage.offers, self.usage.fetching) =
+            ((held.len() - fetching) as u64, (fetching - self.unrepaired.len()) as u64);
         let get = |root: Root| {
             let &(id, offer) = by_root.get(&root)?;
             let destination = Destination { folder: self.folder_of(root), ..Destination::default() };

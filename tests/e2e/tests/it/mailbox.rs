@@ -304,6 +304,27 @@ fn privacy_setting_that_cannot_be_recorded_is_not_changed() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn mirror_counts_a_damaged_copy_as_lacking_until_its_author_is_unblocked() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let ([ann, bob, _], docs) = (&fixture.people, fixture.folder.path().join("docs"));
+    std::fs::create_dir(&docs)?;
+    ["x", "y"].iter().try_for_each(|name| std::fs::write(docs.join(name), name))?;
+    let (_at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    let folder = text(&bob.must(&["mirror", POOL, "--disk", "1MB"])?["folder"])?;
+    let id = text(&ann.must(&["send", &docs.to_string_lossy()])?["id"])?;
+    let wait_for_one =
+        |count: &str| wait_until(count, DEADLINE, || bob.must(&["mirror", POOL]).ok().filter(|it| it[count] == 1));
+    wait_for_one("offers")?;
+    bob.must(&["block", "ann"])?;
+    at_bob.process.terminate(DEADLINE)?;
+    std::fs::remove_file(format!("{folder}/{id}/docs/x"))?;
+    let _at_bob = bob.open(POOL)?;
+    assert_eq!(wait_for_one("lacking")?["fetching"], 0);
+    bob.must(&["block", "ann", "--undo"])?;
+    wait_for_one("offers").map(drop)
+}
+
 /// Has `author` say something while only `reader` is online.
 fn say_to(author: &Device, reader: &Device) -> Result<()> {
     let mut open = [author.open(POOL)?, reader.open(POOL)?];
