@@ -220,7 +220,7 @@ pub(super) async fn warn_of_unmailed_retractions(home: &HomeFolder) -> bool {
     while mailbox_uploads(home).await.retractions > 0 {
         if began.elapsed() > if is_mailbox_busy(home).await { MAILBOX_WAIT } else { RECEIPT_WAIT } {
             note!(
-                "Warning: the mailbox may still deliver what you took back. Have the pool open here until it reaches the cluster"
+                "Warning: the mailbox may still deliver what you took back. Only this device can tell it, while the pool is open"
             );
             return true;
         }

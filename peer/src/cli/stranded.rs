@@ -23,6 +23,8 @@ use crate::home::{HomeFolder, KnownPool};
 
 /// How long to wait for the process that has a pool open, which may be suspended.
 const STATUS_WAIT: Duration = Duration::from_secs(3);
+/// Logging out may be urgent, and uploads go on after the next login.
+const LOGOUT_UPLOAD_WAIT: Duration = Duration::from_secs(60);
 
 /// An act after which this device delivers nothing more.
 #[derive(Clone, Copy, PartialEq)]
@@ -109,7 +111,11 @@ async fn fill_mailbox(
         return Ok(());
     }
     let finish = async {
-        delivery::finish_uploads(context).await;
+        _ = timeout(
+            if departure == Departure::LogOut { LOGOUT_UPLOAD_WAIT } else { Duration::MAX },
+            delivery::finish_uploads(context),
+        )
+        .await;
         delivery::warn_of_what_the_mailbox_lacks(home).await;
     };
     let Some(dues) = mailbox_dues(home, id).await? else { return Ok(()) };

@@ -143,14 +143,7 @@ impl PoolDaemon {
             // The caller disconnected just as hashing finished.
             Ok(_) if caller.is_gone() => return,
             Ok(content) => content,
-            // The user may have meant to exclude more, so the earlier terms do not return.
-            Err(error) if self.open.wanted_following(&caller).is_some_and(|it| !it.paths.is_empty()) => {
-                caller.event(Event::Warning {
-                    text: "these paths are not followed now, even if they were before".into(),
-                });
-                return caller.answer(Err(error));
-            }
-            Err(error) => return caller.answer(Err(error)),
+            Err(error) => return self.refuse_offer(caller, error),
         };
         if to.is_some() {
             let links = content.source.hard_links_in(self.storage.own_offers.values().map(|own| &*own.source));
@@ -210,11 +203,19 @@ impl PoolDaemon {
         if let Err(error) =
             replaced.try_for_each(|(id, old)| self.open.check_replacement(&caller, id, old, &content.manifest))
         {
-            return caller.answer(Err(error));
+            return self.refuse_offer(caller, error);
         }
         let command = self.open.offer_command(&caller, content.manifest.clone(), to);
         let own = OwnOffer::new(content.manifest.into(), content.source);
         self.publish_offer(command, PendingOffer { caller, own, replaces: content.replaces, following });
+    }
+
+    fn refuse_offer(&self, caller: Caller, error: ApiError) {
+        // The user may have meant to exclude more, so the earlier terms do not return.
+        if self.open.wanted_following(&caller).is_some_and(|it| !it.paths.is_empty()) {
+            caller.event(Event::Warning { text: "these paths are not followed now, even if they were before".into() });
+        }
+        caller.answer(Err(error));
     }
 }
 

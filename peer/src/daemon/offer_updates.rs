@@ -217,7 +217,10 @@ impl PoolDaemon {
                     let why = format!("{changed} changed");
                     let is_news = intact.contains_key(&root)
                         || self.pause_offer(root, why.clone()).is_none_or(|before| !before.ends_with(" changed"));
-                    if is_news && watched.contains(&root) {
+                    let mut later = self.storage.own_offers.range(id..).skip(1);
+                    let is_sent_again = self.open.outlasts_versions(id)
+                        && later.any(|(it, _)| self.have_same_paths_and_readers(id, *it));
+                    if is_news && watched.contains(&root) && !is_sent_again {
                         let how = self.open.peer().log().whisper_info(id).map_or("", |_| " as a whisper");
                         self.open.warn(format!(
                             "{why}, and the new content is not shared. To update {offer}, send it again{how}"

@@ -71,13 +71,13 @@ pub(super) struct PendingOffer {
 impl PoolDaemon {
     pub(super) fn on_tick(&mut self) {
         self.storage.follow_replaced_offers(self.open.peer());
+        self.open.end_retracted_followings();
         if self.purpose == Purpose::Delivery {
             return;
         }
         self.take_main_settings();
         self.schedule_checks();
         self.serve_returned_copies();
-        self.open.end_retracted_followings();
         if self.open.is_mirror_due() {
             self.update_mirror();
         }

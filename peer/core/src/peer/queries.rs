@@ -136,7 +136,7 @@ impl Peer {
     /// Counts the messages that the mailbox may still deliver, although we have taken them back. No other device can tell it.
     #[doc(hidden)]
     pub fn unmailed_retractions(&self) -> usize {
-        let is_on = self.ledger().is_some_and(|it| it.mailbox_since().is_some());
+        let is_on = self.ledger().is_some_and(|it| rockpool_trust::mailbox::parcels::is_open_to(it, self.device_id()));
         if is_on { self.delivery.unmailed_retractions(&self.log, self.mailbox.counter()) } else { 0 }
     }
 

@@ -131,13 +131,13 @@ impl OpenPool {
         if forgotten.is_empty() {
             return;
         }
-        let newest = BTreeMap::from_iter(served.into_iter().map(|(id, it)| (&it.name, (id, it.manifest_root))));
+        let mut by_name = BTreeMap::<_, Vec<_>>::new();
+        served.into_iter().for_each(|(id, it)| by_name.entry(&it.name).or_default().push((id, it.manifest_root)));
         let (versions, mut warnings) = (log.open_versions(peer.directory()), Vec::new());
         let readers = |id| log.whisper_info(id).map(|it| it.to);
         for (id, old) in forgotten.into_iter().filter(|(id, it)| versions.contains(id) || is_file_name(&it.name)) {
-            let is_sent_again = newest
-                .get(&old.name)
-                .is_some_and(|&(later, root)| later > id && root != old.manifest_root && readers(later) == readers(id));
+            let newest = by_name.get(&old.name).into_iter().flatten().rfind(|it| readers(it.0) == readers(id));
+            let is_sent_again = newest.is_some_and(|&(later, root)| later > id && root != old.manifest_root);
             if is_sent_again && self.followed.unheard.reported.insert(old.manifest_root) {
                 let (name, root) = (sanitize_file_name(old.name.as_bytes()), old.manifest_root.to_string());
                 warnings.push(format!(
