@@ -15,7 +15,7 @@ const EXCUSED_REQUESTS: &str = "live close";
 fn every_request_is_drawn_or_excused() {
     let history = "1; bob0 Say 0; ann0 Whisper 0; bob0 Reply 0; bob0 Edit 0; ann0 React 0; ann0 Read 0; ann0 Read 60; \
         bob0 Retract 0; ann0 Say 0; ann0 Vote 0; ann0 Trifle 0; ann0 Trifle 1; ann0 Trifle 62; ann0 Trifle 3; ann0 Trifle 4; \
-        ann0 Trifle 6; ann0 Trifle 8; ann0 Send 1; bob0 Get 18; ann0 Send 82; bob0 Replace 0; bob0 DropDownload 60; \
+        ann0 Trifle 6; ann0 Trifle 8; ann0 Send 61; bob0 Get 18; ann0 Send 82; bob0 Replace 0; bob0 DropDownload 60; \
         bob0 DropDownload 60; ann0 Send 102; ann0 Withdraw 0; ann0 SendWhisper 0; ann0 Close 0; bob0 Get 0; \
         bob0 DropDownload 0; bob0 Accept 0; bob0 Accept 110; bob0 Mirror 0; bob0 Block 0; ann0 Outage 0; bob0 Remove 0";
     let (trace, failure) = run(&history.parse().unwrap(), false, true);
