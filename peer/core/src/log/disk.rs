@@ -5,6 +5,7 @@
 //! | `Entries` | device, counter | the body's location (1 byte; if separate, 4 more for its length), the encoded `Entry` |
 //! | `Bodies` | device, counter | a separately stored body: user content, and kinds from later versions |
 //! | `Bodies` | after all devices | one of our entries that waits to be written again: see `displaced` |
+//! | `Bodies` | a prefix, device, counter | an entry far ahead of its chain: see `recent` |
 //! | `Forks` | device | [`Fork`] |
 //! | `Kept` | `gap/`, device, counter | nothing: the entries just before this one were skipped, not lost |
 //!
@@ -83,6 +84,30 @@ impl Record {
         let (BodyLocation::Separate(_), entry) = BodyLocation::decode(value)? else { return None };
         Some([&BodyLocation::Dropped.encode(), entry].concat().into())
     }
+}
+
+/// Returns the record that stores or deletes a whole entry outside its chain.
+pub(super) fn loose_entry_record(table: Table, prefix: &[u8], id: EntryId, entry: Option<&StoredEntry>) -> Record {
+    let key = [prefix, id.device.as_bytes(), &id.counter.to_be_bytes()].concat();
+    Record { table, key, value: entry.map(|it| it.to_wire().encode_to_vec().into()) }
+}
+
+pub(super) fn load_loose_entries(
+    pool: PoolId,
+    view: &dyn View,
+    table: Table,
+    prefix: &[u8],
+) -> BTreeMap<EntryId, StoredEntry> {
+    let mut entries = BTreeMap::new();
+    view.scan(table, prefix, &mut |key, value| {
+        if !key.starts_with(prefix) {
+            return false;
+        }
+        let entry = wire::Entry::decode(Bytes::copy_from_slice(value)).ok();
+        entries.extend(entry.and_then(|it| StoredEntry::from_wire(pool, it).ok()).map(|it| (it.id, it)));
+        true
+    });
+    entries
 }
 
 #[derive(Debug)]

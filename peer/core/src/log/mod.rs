@@ -254,6 +254,7 @@ impl MessageLog {
         self.voted_pins.insert(pin);
         let id = self.find_pinned(pin).or(self.kind(pin.into()).is_none().then_some(pin.into()))?;
         self.retracted_by_vote.insert(id);
+        self.recent.handle_retraction(id);
         self.delete_body_and_edits(id);
         Some(id)
     }
@@ -316,6 +317,7 @@ impl MessageLog {
         }
         if let Some(first) = chain.abandoned_from(&entry).filter(|_| id.device != self.me) {
             self.discard_branch(directory, id.device, first);
+            self.forget_recent_up_to(EntryId { counter: u64::MAX, ..id });
             return InsertOutcome::Replaced(EntryId { counter: first, ..id });
         }
         match known {
@@ -339,9 +341,9 @@ impl MessageLog {
         }
         let chain = self.chains.entry(id.device).or_default();
         if id.counter > chain.last_counter() + 1 {
-            self.recent.add(&entry, chain.last_counter(), self.thresholds);
+            self.hold_if_recent(&entry);
             if !entry.is_dropped() {
-                chain.buffer_out_of_order(entry);
+                self.chains.entry(id.device).or_default().buffer_out_of_order(entry);
             }
             return InsertOutcome::Early;
         }
@@ -436,7 +438,7 @@ impl MessageLog {
         if is_unwanted {
             self.missing_bodies.remove(&entry.id);
         }
-        self.recent.forget_up_to(entry.id);
+        self.forget_recent_up_to(entry.id);
         self.trim_archive(directory, entry.id.device);
         self.forget_resolved_fork(&entry);
         let entry = Arc::new(entry);
@@ -466,6 +468,7 @@ impl MessageLog {
                 self.references.insert(entry);
                 if let Some(target) = self.resolve(entry, *target) {
                     self.retractions.entry(target).or_default().insert(id);
+                    self.recent.handle_retraction(target);
                 }
             }
             Body::FileWithdraw { counter } => {

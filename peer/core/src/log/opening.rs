@@ -51,7 +51,7 @@ impl MessageLog {
             undo: undo::Undo::load(pool, &*view),
             old_offers: old_offers::OldOffers::load(&*view),
             references: references::References::default(),
-            recent: recent::RecentEntries::default(),
+            recent: recent::RecentEntries::load(pool, &*view),
             is_excerpt: false,
             sealed: BTreeMap::new(),
             voted_pins: BTreeSet::new(),

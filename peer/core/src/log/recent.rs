@@ -5,55 +5,109 @@
 //!   the log                                            recent entries
 //! ```
 //!
-//! A chain has no gaps, and receipts, marks and trust all rest on that. So these entries stay outside it, in memory, and have
-//! no effect. They are read through a second log, the *excerpt*.
+//! A chain has no gaps, and receipts, marks and trust all rest on that. So these entries stay outside it, and have no effect.
+//! They are read through a second log, the *excerpt*. They are stored, since the rest may not come for weeks.
+//!
+//! | key in `Table::Bodies`, whose deletions are scrubbed | value |
+//! |---|---|
+//! | [`KEY_PREFIX`], device, counter | the encoded `Entry` |
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rockpool_proto::DeviceId;
+use rockpool_proto::{DeviceId, PoolId};
 
-use super::{MessageLog, Thresholds};
-use crate::common::record::EmptyView;
-use crate::entry::{EntryId, EntryRange, StoredEntry};
+use super::{MessageLog, Thresholds, disk};
+use crate::common::record::{EmptyView, Record, Table, View};
+use crate::entry::{Body, EntryId, EntryRange, Kind, StoredEntry};
 use crate::roster::Directory;
 
-/// The bytes that are held of all chains.
+/// As long as a device's id, which it must not begin.
+const KEY_PREFIX: &[u8] = b"recent entries//";
+/// The bytes that are held of all chains. Retractions may take as much again.
 const BYTES_MAX: usize = 16 << 20;
+/// Each query reads all entries again.
+const ENTRIES_PER_CHAIN_MAX: u64 = 1_024;
+const SWEEP_INTERVAL_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
 pub(super) struct RecentEntries {
     entries: BTreeMap<EntryId, StoredEntry>,
     bytes: usize,
+    /// When retracted and expired bodies were last deleted; `None` if there may be more.
+    swept_ms: Option<u64>,
 }
 
 impl RecentEntries {
+    pub(super) fn load(pool: PoolId, view: &dyn View) -> RecentEntries {
+        let entries = disk::load_loose_entries(pool, view, Table::Bodies, KEY_PREFIX);
+        RecentEntries { bytes: entries.values().map(StoredEntry::wire_bytes).sum(), entries, swept_ms: None }
+    }
+
+    pub(super) fn handle_retraction(&mut self, target: EntryId) {
+        self.swept_ms.take_if(|_| self.entries.contains_key(&target));
+    }
+}
+
+fn record(id: EntryId, entry: Option<&StoredEntry>) -> Record {
+    disk::loose_entry_record(Table::Bodies, KEY_PREFIX, id, entry)
+}
+
+impl MessageLog {
     /// Holds a verified entry, if it is far ahead of its chain or follows a held one.
-    pub(super) fn add(
-        &mut self,
-        entry: &StoredEntry,
-        chain_length: u64,
-        Thresholds { far_behind, recent_entries, .. }: Thresholds,
-    ) {
-        let id = entry.id;
-        let last = self.entries.range(EntryRange::whole(id.device).ids()).next_back().map(|(last, _)| last.counter);
-        if last.map_or(id.counter - chain_length > far_behind, |last| id.counter > last.saturating_sub(recent_entries))
-        {
-            self.forget_up_to(EntryId { counter: id.counter.saturating_sub(recent_entries), ..id });
-            if self.bytes < BYTES_MAX && !self.entries.contains_key(&id) {
-                self.bytes += entry.wire_bytes();
-                self.entries.insert(id, entry.clone());
+    pub(super) fn hold_if_recent(&mut self, entry: &StoredEntry) {
+        let (id, Thresholds { far_behind, recent_entries, .. }) = (entry.id, self.thresholds);
+        let is_recent = match self.recent.entries.range(EntryRange::whole(id.device).ids()).next_back() {
+            Some((last, _)) => id.counter > last.counter.saturating_sub(recent_entries),
+            None => id.counter - self.chain_length(id.device) > far_behind,
+        };
+        let retracts_held = matches!(&entry.body, Body::Retract(target) if self.recent.entries.contains_key(target));
+        if !(is_recent || retracts_held) || !self.may_show_early(id.device) {
+            return;
+        }
+        self.forget_recent_up_to(EntryId { counter: id.counter.saturating_sub(ENTRIES_PER_CHAIN_MAX), ..id });
+        let is_new = self.recent.entries.get(&id).is_none_or(|held| held.hash() != entry.hash());
+        if is_new && (self.recent.bytes < BYTES_MAX || (retracts_held && self.recent.bytes < 2 * BYTES_MAX)) {
+            self.put_recent(entry.clone());
+            self.recent.swept_ms.take_if(|_| entry.kind == Kind::Retract || self.retractions.contains_key(&id));
+        }
+    }
+
+    fn put_recent(&mut self, entry: StoredEntry) {
+        if let Some(old) = self.recent.entries.remove(&entry.id) {
+            self.recent.bytes -= old.wire_bytes();
+            // A store scrubs after a deletion, but not after an update.
+            self.put_record(record(entry.id, None));
+        }
+        self.put_record(record(entry.id, Some(&entry)));
+        self.recent.bytes += entry.wire_bytes();
+        self.recent.entries.insert(entry.id, entry);
+    }
+
+    pub(super) fn forget_recent_up_to(&mut self, last: EntryId) {
+        for (id, entry) in self.recent.entries.extract_if(EntryId { counter: 0, ..last }..=last, |_, _| true) {
+            self.recent.bytes -= entry.wire_bytes();
+            self.disk.put_record(record(id, None));
+        }
+    }
+
+    /// Deletes the retracted and expired bodies, if that is due.
+    pub(crate) fn sweep_recent(&mut self, directory: &Directory, wall_ms: u64) {
+        let is_due = self.recent.swept_ms.is_none_or(|ms| ms.abs_diff(wall_ms) >= SWEEP_INTERVAL_MS);
+        if self.recent.entries.is_empty() || !is_due {
+            return;
+        }
+        self.recent.swept_ms = Some(wall_ms);
+        let excerpt = self.log_of(self.recent.entries.values(), directory, wall_ms);
+        for entry in Vec::from_iter(self.recent.entries.values().cloned()) {
+            if entry.id.counter <= self.chain_length(entry.id.device) {
+                self.forget_recent_up_to(entry.id);
+            } else if !(excerpt.has_body(entry.id) || entry.is_dropped() || entry.kind.is_control_entry()) {
+                self.put_recent(entry.without_body());
             }
         }
     }
 
-    pub(super) fn forget_up_to(&mut self, last: EntryId) {
-        let gone = self.entries.extract_if(EntryId { counter: 0, ..last }..=last, |_, _| true);
-        self.bytes -= gone.map(|(_, entry)| entry.wire_bytes()).sum::<usize>();
-    }
-}
-
-impl MessageLog {
     /// Returns the first recent entry to request of a chain with this head, if it is far behind.
     pub(super) fn first_missing_recent(&self, device: DeviceId, head: u64) -> Option<u64> {
         let Thresholds { far_behind, recent_entries, .. } = self.thresholds;
@@ -68,10 +122,18 @@ impl MessageLog {
         device != self.me && !self.has_departed(device) && self.forked_at(device).is_none()
     }
 
-    /// Returns a log of the recent entries alone, if there are any. It is never stored.
+    /// Returns a log of the recent entries alone, if there are any.
     pub(crate) fn excerpt(&self, directory: &Directory, wall_ms: u64) -> Option<MessageLog> {
         let mut entries = self.recent.entries.values().filter(|entry| self.may_show_early(entry.id.device)).peekable();
-        entries.peek()?;
+        entries.peek().is_some().then(|| self.log_of(entries, directory, wall_ms))
+    }
+
+    fn log_of<'a>(
+        &self,
+        entries: impl Iterator<Item = &'a StoredEntry>,
+        directory: &Directory,
+        wall_ms: u64,
+    ) -> MessageLog {
         let mut excerpt = MessageLog::open(self.pool, self.me, Arc::new(EmptyView), directory, wall_ms);
         (excerpt.keys, excerpt.moderation, excerpt.is_excerpt) = (self.keys.clone(), self.moderation.clone(), true);
         excerpt.conversation.keys.load(&*self.disk.view());
@@ -79,15 +141,19 @@ impl MessageLog {
             let chain = excerpt.chains.entry(entry.id.device).or_default();
             if chain.is_empty() {
                 chain.truncate_before(entry.id.counter);
+            } else if entry.id.counter - chain.last_counter() > 1 {
+                chain.skip_to(entry.id.counter);
             }
             if chain.check_next(&entry).is_ok() {
-                let is_gone = self.retractions.contains_key(&entry.id)
-                    || self.retracted_by_vote.contains(&entry.id)
+                let is_retracted = |id: &EntryId| self.is_retracted(directory, *id);
+                let is_gone = is_retracted(&entry.id)
+                    || self.is_moderated(directory, entry.id, entry.kind)
+                    || matches!(&entry.body, Body::Edit(edit) if is_retracted(&edit.target))
                     || self.is_expired(&entry, wall_ms);
                 excerpt.push(directory, if is_gone { entry.without_body() } else { entry }, wall_ms);
             }
         }
         excerpt.restore_conversation(directory, self.conversation.secret.clone());
-        Some(excerpt)
+        excerpt
     }
 }

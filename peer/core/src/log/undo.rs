@@ -9,12 +9,9 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-use prost::Message as _;
 use rockpool_proto::PoolId;
-use rockpool_proto::peer::v1 as wire;
 
-use super::{InsertOutcome, MessageLog};
+use super::{InsertOutcome, MessageLog, disk};
 use crate::common::record::{Record, Table, View};
 use crate::entry::{EntryId, StoredEntry};
 use crate::roster::Directory;
@@ -33,22 +30,13 @@ pub(super) struct Undo {
 
 impl Undo {
     pub(super) fn load(pool: PoolId, view: &dyn View) -> Undo {
-        let mut entries = BTreeMap::new();
-        view.scan(Table::Kept, KEY_PREFIX, &mut |key, value| {
-            if !key.starts_with(KEY_PREFIX) {
-                return false;
-            }
-            let entry = wire::Entry::decode(Bytes::copy_from_slice(value)).ok();
-            entries.extend(entry.and_then(|it| StoredEntry::from_wire(pool, it).ok()).map(|it| (it.id, it)));
-            true
-        });
+        let entries = disk::load_loose_entries(pool, view, Table::Kept, KEY_PREFIX);
         Undo { bytes: entries.values().map(StoredEntry::wire_bytes).sum(), entries, is_recording: false }
     }
 }
 
 fn record(id: EntryId, entry: Option<&StoredEntry>) -> Record {
-    let key = [KEY_PREFIX, id.device.as_bytes(), &id.counter.to_be_bytes()].concat();
-    Record { table: Table::Kept, key, value: entry.map(|it| it.to_wire().encode_to_vec().into()) }
+    disk::loose_entry_record(Table::Kept, KEY_PREFIX, id, entry)
 }
 
 impl MessageLog {

@@ -175,3 +175,35 @@ fn history_outlasts_checkpoints_up_to_the_limit_of_the_archive() {
         assert_eq!(ids(&newcomer), ids(&mine));
     }
 }
+
+#[test]
+fn entries_far_ahead_outlast_a_restart_but_not_their_retraction_or_expiry() {
+    let (directory, mut disk, mut author) = (directory(&[1, 2]), Memory::default(), empty_log(1));
+    let bodies = (1..=30).map(|n| text(&format!("text {n}."))).chain([Body::Retract(entry_id_of(1, 30))]);
+    let chain = Vec::from_iter(bodies.map(|body| (*author.append(&keys(1), &directory, 1_000, body)).clone()));
+    let mut log = open_log(2, &disk);
+    log.thresholds = Thresholds::LOW;
+    for at in [19, 28, 29] {
+        log.insert(&directory, chain[at].clone(), 1_000);
+    }
+    write_pending_batch(&mut log, &mut disk);
+
+    let mut log = open_log(2, &disk);
+    let mut held = |log: &mut MessageLog, wall_ms| {
+        log.sweep_recent(&directory, wall_ms);
+        write_pending_batch(log, &mut disk);
+        let excerpt = log.excerpt(&directory, wall_ms).unwrap();
+        let shown = Vec::from_iter((1..=30).filter(|n| excerpt.has_body(entry_id_of(1, *n))));
+        assert_eq!(shown, Vec::from_iter((1..=30).filter(|n| disk.contains_bytes(format!("text {n}.").as_bytes()))));
+        shown
+    };
+    assert_eq!(held(&mut log, 1_000), [20, 29, 30]);
+    log.insert(&directory, chain[30].clone(), 1_000);
+    assert_eq!(held(&mut log, 1_000), [20, 29]);
+    log.set_retention(RetentionScope::Device, Some(crate::roster::Retention { keep_ms: 1_000, since_ms: 0 }));
+    assert!(held(&mut log, 100_000).is_empty());
+
+    chain.into_iter().for_each(|entry| drop(log.insert(&directory, entry, 100_000)));
+    write_pending_batch(&mut log, &mut disk);
+    assert!(open_log(2, &disk).excerpt(&directory, 100_000).is_none());
+}

@@ -92,6 +92,7 @@ impl Peer {
         let expire_at = retention::delete_expired(now, &mut self.log);
         self.expired_unsent += unsent.iter().flatten().filter(|id| self.log.message_written_by(**id).is_none()).count();
         self.set_timer(Timer::Retention, expire_at);
+        self.log.sweep_recent(self.membership.directory(), now.wall_ms);
         self.with_transfers(Transfers::end_expired_offers);
         self.with_whiteboard(Whiteboard::report_changes);
         // Receipts describe the log as this input leaves it.
