@@ -111,6 +111,9 @@ impl ConversationCommand {
 }
 
 pub(super) async fn run(context: &Context, mut command: ConversationCommand) -> Result<(), ApiError> {
+    if matches!(command, ConversationCommand::Whisper { replace: true, .. }) {
+        super::send::check_can_replace(context)?;
+    }
     let mut spool = None;
     if let ConversationCommand::Whisper { file, name, .. } = &mut command
         && *file == [PathBuf::from("-")]

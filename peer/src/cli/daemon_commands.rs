@@ -33,6 +33,9 @@ pub(super) struct SayArgs {
 pub(super) struct RetractArgs {
     /// The message's id, shown after its time (such as 3f9:12)
     message: String,
+    /// Do not ask before the last copy of a file goes
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Args, Debug)]
@@ -164,6 +167,7 @@ fn read_message(from: impl Read) -> Result<String, ApiError> {
 }
 
 pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Result<(), ApiError> {
+    super::withdrawal::confirm_retraction(context, &args.message, args.yes).await?;
     request_and_print_done(context, Request::Retract { message: args.message }, "Retracted").await?;
     if !context.json {
         delivery::warn_of_unmailed_retractions(&context.home).await;

@@ -16,6 +16,7 @@ pub(super) fn format(item: &TimelineItem, format_message: fn(&MessageView) -> St
 
 pub(super) fn format_offer(PastOffer { offer, open, replaced_by, .. }: &PastOffer, time: String) -> String {
     let state = match replaced_by {
+        Some(new) if *new == offer.id => " (sent again)".into(),
         Some(new) => format!(" (replaced by {new:.12})"),
         None if *open => String::new(),
         None => " (withdrawn)".into(),

@@ -45,7 +45,10 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
     let SendArgs { paths, portable, exclude, gitignore, name, caption, follow, replace } = args;
     let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
     let mut local = LocalClient::connect(&context.home).await?;
-    if !follow && context.home.ending().is_some_and(|it| it.reason.is_none() && !it.follows_only_on_request) {
+    if replace {
+        check_can_replace(context)?;
+    }
+    if !follow && is_open_in_earlier_release(context) {
         note!(
             "Warning: an earlier version has the pool open, and shares later changes too. Close the pool and open it again"
         );
@@ -84,6 +87,16 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
         other => return Err(unexpected_reply_error(&other)),
     }
     Ok(())
+}
+
+fn is_open_in_earlier_release(context: &Context) -> bool {
+    context.home.ending().is_some_and(|it| it.reason.is_none() && !it.follows_only_on_request)
+}
+
+/// An earlier release would ignore the flag, and might leave the earlier offer open.
+pub(super) fn check_can_replace(context: &Context) -> Result<(), ApiError> {
+    let text = "nothing was sent: an earlier version has the pool open, and has no --replace. Close the pool and open it again";
+    if is_open_in_earlier_release(context) { Err(ApiError::new(ErrorCode::Invalid, text)) } else { Ok(()) }
 }
 
 /// A local path that does not exist, or has wildcards, may also be meant as a pattern. So it is taken both ways.

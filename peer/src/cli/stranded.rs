@@ -5,6 +5,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rockpool_device::operations::mailbox;
 use rockpool_device::operations::pools::ensure_trusted;
 use rockpool_device::pool::MailboxDues;
 use rockpool_peer_core::LostCopies;
@@ -268,9 +269,15 @@ async fn visit_mailbox(
 ) -> Result<(), ApiError> {
     let (cluster, ice_servers) = (cluster_of(home)?, doctor::ice_servers_from_env()?);
     let pool_name = pool.name.clone();
+    let unread = mailbox::unread(&cluster).await.unwrap_or_default().into_iter().find(|it| it.pool_id == pool.pool_id);
     let options = DaemonOptions { home: home.clone(), cluster, pool: id, pool_name, weak: None, ice_servers };
     let daemon = Daemon::start_for(Purpose::Delivery, options).await?;
     delivery::wait_for_mailbox(home).await;
+    // `pool ls` counts only what is still in the mailbox.
+    if let Some(count @ 1..) = unread.map(|it| it.messages as usize + it.whispers as usize) {
+        let (name, messages) = (print::sanitize_line(&pool.name), print::plural(count, "message", "messages"));
+        note!("{name} has {count} unread {messages}: rockpool history --pool {:.12}", pool.pool_id);
+    }
     finish.await;
     daemon.stop().await
 }

@@ -1,4 +1,4 @@
-//! Asks before a withdrawal that does more than the user may expect. A script is only told.
+//! Asks before a withdrawal or retraction that does more than the user may expect. A script is only told.
 
 use std::io::IsTerminal;
 
@@ -8,6 +8,7 @@ use super::local_client::LocalClient;
 use super::stored_pools::MessageSource;
 use super::uploads::confirm_cutting_off;
 use super::{Context, history, print};
+use crate::api::queries::{Answer, Query, TimelineItem, TimelineStart};
 use crate::api::{ApiError, OfferView, Reply, Request};
 use crate::home::HomeFolder;
 
@@ -30,6 +31,28 @@ pub(super) async fn confirm_withdrawal(context: &Context, text: &str, yes: bool)
         note!("Warning: withdrawing {effect}");
     }
     confirm(context, "Withdraw it?", effects.is_empty() || !std::io::stdin().is_terminal())
+}
+
+pub(super) async fn confirm_retraction(context: &Context, message: &str, yes: bool) -> Result<(), ApiError> {
+    if yes || context.json {
+        return Ok(());
+    }
+    let Some(offer) = open_offer_in(&context.home, message).await else { return Ok(()) };
+    let mut local = LocalClient::connect(&context.home).await?;
+    let Some(effect) = endangered_copy(&mut local, &context.home, &[offer]).await else { return Ok(()) };
+    note!("Warning: retracting {effect}");
+    confirm(context, "Retract it?", !std::io::stdin().is_terminal())
+}
+
+async fn open_offer_in(home: &HomeFolder, message: &str) -> Option<OfferView> {
+    let mut source = MessageSource::Open(LocalClient::connect(home).await.ok()?);
+    let query = Query::Timeline { start: TimelineStart::At(message.into()), limit: 1, only_offers: false };
+    let Answer::Timeline(mut items) = source.query(&query).await.ok()? else { return None };
+    let TimelineItem::Offer(item) = items.pop()? else { return None };
+    // The timeline skips an entry that it does not show.
+    let ((prefix, counter), id) = (message.split_once([':', '.'])?, &item.offer.marks.message);
+    let is_meant = id.starts_with(&prefix.to_ascii_lowercase()) && id.rsplit([':', '.']).next() == Some(counter);
+    (item.open && is_meant).then_some(item.offer)
 }
 
 fn other_readers(offers: &[OfferView]) -> Option<String> {

@@ -107,7 +107,7 @@ pub struct DaemonParts {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Purpose {
     Use,
-    /// Only to deliver what was sent, before the device departs. Nothing is downloaded, and no offer gets a version.
+    /// Only to deliver what was sent, before the device departs.
     Delivery,
 }
 

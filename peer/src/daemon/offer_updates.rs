@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::pool_daemon::{PendingOffer, PoolDaemon};
 use super::source_check::{CheckedOffer, Checker, Finding, OfferToCheck};
 use super::storage::{OwnOffer, may_serve_in_part};
-use super::{LoopEvent, Purpose, offers};
+use super::{LoopEvent, offers};
 use crate::files::{HashProgress, Source};
 
 /// The number of newest offers whose files are watched. Older ones are checked at the start, and when a read fails.
@@ -98,7 +98,7 @@ impl PoolDaemon {
 
     /// Starts a check if one is due and may run.
     pub(super) fn check_sources(&mut self) {
-        let may_make_versions = self.open.may_make_versions() && self.purpose == Purpose::Use;
+        let may_make_versions = self.open.may_make_versions() && !self.open.only_delivers();
         if may_make_versions {
             self.storage.unchecked.append(&mut self.storage.deferred);
         }

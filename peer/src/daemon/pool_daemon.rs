@@ -17,7 +17,6 @@ use rockpool_proto::meta::v1 as meta;
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
-use super::Purpose;
 use super::storage::{OwnOffer, Storage, store_error};
 use crate::api::{ApiError, ErrorCode, Reply};
 use crate::home::{Ending, HomeFolder};
@@ -39,7 +38,6 @@ pub(super) enum Output {
 
 /// An open pool together with its storage.
 pub(super) struct PoolDaemon {
-    pub(super) purpose: Purpose,
     pub(super) home: HomeFolder,
     pub(super) pool: PoolId,
     pub(super) pool_name: String,
@@ -72,7 +70,7 @@ impl PoolDaemon {
     pub(super) fn on_tick(&mut self) {
         self.storage.follow_replaced_offers(self.open.peer());
         self.open.end_retracted_followings();
-        if self.purpose == Purpose::Delivery {
+        if self.open.only_delivers() {
             return;
         }
         self.take_main_settings();
@@ -148,7 +146,7 @@ impl PoolDaemon {
                     self.downloads.offers_changed(&self.open);
                     continue;
                 }
-                if !self.open.take_has_new_offers() || self.purpose == Purpose::Delivery {
+                if !self.open.take_has_new_offers() || self.open.only_delivers() {
                     return None;
                 }
                 self.start_automatic_downloads();

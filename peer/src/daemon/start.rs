@@ -72,7 +72,6 @@ pub(super) fn open(
     let spools = home.spools_path(&pool.to_string());
     let trashed_offers = home.trash().mirrored_offers(&home.mirror_path(&pool.to_string()));
     let mut daemon = PoolDaemon {
-        purpose,
         trashed_offers,
         saved_manifests: Default::default(),
         home,
@@ -109,6 +108,9 @@ pub(super) fn open(
         deferred_reads: BTreeMap::new(),
         loop_events,
     };
+    if purpose == Purpose::Delivery {
+        daemon.open.only_deliver();
+    }
     daemon.record_opening();
     daemon.open.report_lapsed_followings();
     daemon.open.enable_range_jobs();
@@ -122,9 +124,7 @@ pub(super) fn open(
     for root in incomplete {
         daemon.open.submit(Command::Transfer(TransferCommand::MarkIncomplete(root)), Caller::nobody());
     }
-    if purpose == Purpose::Use {
-        daemon.downloads.resume(&daemon.open);
-    }
+    daemon.downloads.resume(&daemon.open);
     if is_store_lost {
         let path = daemon.home.store_path();
         let text = format!(

@@ -199,6 +199,9 @@ impl Downloads {
 
     /// Resumes the downloads that the last shutdown interrupted, and cleans up those whose offers are gone.
     pub fn resume(&mut self, open: &OpenPool) {
+        if open.only_delivers() {
+            return;
+        }
         for root in self.manager.interrupted().collect::<Vec<_>>() {
             // The same content may also be whispered or offered by others, with other readers and versions.
             let begun = self.manager.record(root).and_then(|record| record.offer);

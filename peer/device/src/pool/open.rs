@@ -120,6 +120,7 @@ pub struct OpenPool {
     /// The previews of the offers whose files are being hashed.
     pub(super) held_previews: Vec<(RequestHandle, OfferPreview)>,
     pub(super) has_new_offers: bool,
+    only_delivers: bool,
     /// The roots of the open offers, since the log drops a retracted offer before its event is reported.
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
     pub(super) followed: Followed,
@@ -137,6 +138,17 @@ impl OpenPool {
         connect: impl FnOnce(DeviceId) -> Result<ClusterConnection, ApiError>,
     ) -> Result<OpenPool, ApiError> {
         OpenPool::in_environment(opening, Environment::of_system()?, connect)
+    }
+
+    /// Prepares a visit before the device departs: nothing is downloaded, and no offer gets a version.
+    #[doc(hidden)]
+    pub fn only_deliver(&mut self) {
+        self.only_delivers = true;
+    }
+
+    #[doc(hidden)]
+    pub fn only_delivers(&self) -> bool {
+        self.only_delivers
     }
 
     #[doc(hidden)]
@@ -184,6 +196,7 @@ impl OpenPool {
             paused_offers: BTreeMap::new(),
             held_previews: Vec::new(),
             has_new_offers: false,
+            only_delivers: false,
             offer_roots: BTreeMap::new(),
             followed,
             late_revision: 0,

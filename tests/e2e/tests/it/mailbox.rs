@@ -254,6 +254,16 @@ fn leaving_fills_the_mailbox_and_deleting_the_account_empties_it() -> Result<()>
 }
 
 #[test]
+fn leaving_tells_of_the_unread_messages_that_it_fetches() -> Result<()> {
+    let fixture = Fixture::new("on", &[])?;
+    let [ann, bob, _] = &fixture.people;
+    fixture.visit(ann, &[], &[&["say", "hello"]])?;
+    fixture.visit(bob, &[], &[&["say", "news"]])?;
+    assert!(ann.run(&["pool", "leave", POOL])?.stderr.contains("reef has 1 unread message:"));
+    fixture.visit(ann, &["hello", "news"], &[]).map(drop)
+}
+
+#[test]
 fn refusals_name_a_suspension_or_deletion_and_advise_no_login() -> Result<()> {
     let fixture = Fixture::new("off", &[])?;
     let [ann, bob, _] = &fixture.people;

@@ -12,6 +12,9 @@ use crate::pool::{Caller, OpenPool, accepting};
 impl Downloads {
     /// Starts and evicts the downloads of the pool's mirror. Call it when offers change, and every few seconds.
     pub fn update_mirror(&mut self, open: &mut OpenPool) {
+        if open.only_delivers() {
+            return;
+        }
         let awaited = accepting::unlisted_offers(open, &self.manager);
         let Some(mirror) = &mut open.mirror else { return };
         let (mut drops_last_copy, reported) = (false, mirror.outgrown.clone());

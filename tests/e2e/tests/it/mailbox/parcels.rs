@@ -345,6 +345,15 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
     assert!(warning.contains("erases its caption") && warning.contains("last copy"), "{warning}");
     ann.must_with(&["send", "-", "--name", "pipe"], "data")?;
     assert!(String::from_utf8(plain(ann, &["withdraw", "pipe"])?.stderr)?.contains("came from a pipe"));
+    let message = text(&ann.must_with(&["send", "-"], "more")?["short_id"])?;
+    assert!(warnings(ann, &["retract", &message])?.contains("came from a pipe"));
+    let (ending, current) = (ann.home.join("daemon.ended"), "follows_only_on_request");
+    let record = std::fs::read_to_string(&ending)?;
+    std::fs::write(&ending, record.replace(current, "unknown"))?;
+    for words in [&["send", "--replace", "-"][..], &["whisper", "bob", "--replace", "--file", "-"]] {
+        assert!(ann.run(words)?.stdout.contains("has no --replace"));
+    }
+    std::fs::write(&ending, record)?;
     let whispered = plain(ann, &["whisper", "bob", "--replace", "--file", arg(&fixture.path("flow"))])?;
     assert!(String::from_utf8(whispered.stderr)?.contains("stays open, since it is for other readers"));
     let [kept, secret] = [fixture.file("kept", 4)?, fixture.file("secret", 5)?];
