@@ -110,12 +110,27 @@ impl ParcelRules<'_> {
     pub fn prune(&self, parcels: &mut Parcels) {
         let life_ms = self.keep_ms.unwrap_or(u64::MAX).min(MAILBOX_LIFE_MS);
         parcels.retain(|_, parcel| {
-            parcel.waiting_device_ids.retain(|id| self.admits(id));
+            self.replace_departed_readers(parcel);
             let setting =
                 if parcel.offer.is_some() { self.ledger.mailbox_files_since() } else { self.ledger.mailbox_since() };
             let since_ms = parcel.content.as_ref().map_or(parcel.created_ms, |content| content.changed_ms);
             setting.is_some() && !parcel.waiting_device_ids.is_empty() && self.now_ms < since_ms.saturating_add(life_ms)
         });
+    }
+
+    /// Lets the files that were held for a revoked device wait for its owner's other devices, or else for the next one.
+    /// The sender may no longer have them.
+    fn replace_departed_readers(&self, parcel: &mut Parcel) {
+        let has_files = parcel.offer.is_some() && parcel.content.as_ref().is_some_and(|it| it.is_complete);
+        for id in Vec::from_iter(parcel.waiting_device_ids.extract_if(.., |id| !self.admits(id))) {
+            let owner = DeviceId::try_from(&id[..]).ok().and_then(|device| self.ledger.owner_of(device));
+            let Some(owner) = owner.filter(|it| has_files && it.left.is_none()) else { continue };
+            let devices = owner.devices.iter().map(|key| key.device_id());
+            let mut heirs = Vec::from_iter(devices.filter(|it| self.ledger.admits(*it) && !is_sender(parcel, *it)));
+            parcel.waiting_device_ids.extend(heirs.is_empty().then_some(id));
+            heirs.retain(|it| !waits_for(parcel, *it));
+            parcel.waiting_device_ids.extend(heirs.iter().map(|it| it.0.to_vec().into()));
+        }
     }
 
     /// Applies the request of a device to which the mailbox [is open](is_open_to). An error says what is wrong with it.
