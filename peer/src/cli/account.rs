@@ -78,7 +78,7 @@ pub(super) enum DeviceCommand {
         /// The code that `device link` shows; "-" reads standard input [default: ask]
         code: Option<String>,
         /// Don't ask whether the device is yours
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Rename a device

@@ -48,7 +48,7 @@ Lengths are in quarters of a pixel: widths up to 1024, x and y within a million 
         #[arg(long)]
         everybody: bool,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
 }

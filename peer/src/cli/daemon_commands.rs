@@ -33,7 +33,7 @@ pub(super) struct SayArgs {
 pub(super) struct RetractArgs {
     /// The message's id, shown after its time (such as 3f9:12)
     message: String,
-    /// Do not ask before the last copy of a file goes
+    /// Do not ask before retracting files
     #[arg(long, short)]
     yes: bool,
 }

@@ -73,7 +73,7 @@ pub(super) enum PoolCommand {
         /// The pool's name, id or unique id prefix
         pool: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Rename a pool (owners)
@@ -92,7 +92,7 @@ pub(super) enum PoolCommand {
         /// The pool's name, id or unique id prefix
         pool: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Show who joined and left a pool, and who renamed it
@@ -107,7 +107,7 @@ pub(super) enum PoolCommand {
         /// The pool's name, id or unique id prefix, from `pool ls --local`
         pool: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Give a pool of the first release signed membership (owners only)
@@ -118,7 +118,7 @@ pub(super) enum PoolCommand {
         /// The pool's name, id or unique id prefix
         pool: String,
         /// Don't ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Get a pool going again after its cluster was restored from a backup
@@ -130,7 +130,7 @@ pub(super) enum PoolCommand {
         /// The pool's name, id or unique id prefix
         pool: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Show a pool's members, roles and settings
@@ -158,7 +158,7 @@ pub(super) enum PoolCommand {
         /// The age at which this device deletes a message: 12h, 30d, or "forever"
         age: RetentionPeriod,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Remove a person from a pool (admins and owners)
@@ -171,7 +171,7 @@ pub(super) enum PoolCommand {
         /// The person's login name, or a display name that only one member has
         person: String,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Change a member's role, or give up your own (owners)

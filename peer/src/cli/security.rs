@@ -39,7 +39,7 @@ pub(super) enum AccountCommand {
         #[command(flatten)]
         password: PasswordArgs,
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
     /// Print your profile, devices, pools, logins and contacts as JSON, without secrets

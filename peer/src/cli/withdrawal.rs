@@ -9,7 +9,7 @@ use super::stored_pools::MessageSource;
 use super::uploads::confirm_cutting_off;
 use super::{Context, history, print};
 use crate::api::queries::{Answer, Query, TimelineItem, TimelineStart};
-use crate::api::{ApiError, OfferView, Reply, Request};
+use crate::api::{ApiError, OfferView, PastOffer, Reply, Request};
 use crate::home::HomeFolder;
 
 pub(super) async fn confirm_withdrawal(context: &Context, text: &str, yes: bool) -> Result<(), ApiError> {
@@ -37,14 +37,17 @@ pub(super) async fn confirm_retraction(context: &Context, message: &str, yes: bo
     if yes || context.json {
         return Ok(());
     }
-    let Some(offer) = open_offer_in(&context.home, message).await else { return Ok(()) };
+    let Some(past) = offer_in(&context.home, message).await else { return Ok(()) };
     let mut local = LocalClient::connect(&context.home).await?;
-    let Some(effect) = endangered_copy(&mut local, &context.home, &[offer]).await else { return Ok(()) };
+    // Nobody knows here what the other versions held, so even intact originals are no reason not to ask.
+    let effect = endangered_copy(&mut local, &context.home, &[past.offer]).await.filter(|_| past.open).unwrap_or(
+        "deletes the mirrors' copies, of all versions if the offer is followed. A file that you no longer have may be lost",
+    );
     note!("Warning: retracting {effect}");
     confirm(context, "Retract it?", !std::io::stdin().is_terminal())
 }
 
-async fn open_offer_in(home: &HomeFolder, message: &str) -> Option<OfferView> {
+async fn offer_in(home: &HomeFolder, message: &str) -> Option<PastOffer> {
     let mut source = MessageSource::Open(LocalClient::connect(home).await.ok()?);
     let query = Query::Timeline { start: TimelineStart::At(message.into()), limit: 1, only_offers: false };
     let Answer::Timeline(mut items) = source.query(&query).await.ok()? else { return None };
@@ -52,7 +55,7 @@ async fn open_offer_in(home: &HomeFolder, message: &str) -> Option<OfferView> {
     // The timeline skips an entry that it does not show.
     let ((prefix, counter), id) = (message.split_once([':', '.'])?, &item.offer.marks.message);
     let is_meant = id.starts_with(&prefix.to_ascii_lowercase()) && id.rsplit([':', '.']).next() == Some(counter);
-    (item.open && is_meant).then_some(item.offer)
+    is_meant.then_some(item)
 }
 
 fn other_readers(offers: &[OfferView]) -> Option<String> {

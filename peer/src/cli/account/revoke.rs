@@ -30,7 +30,7 @@ pub(in crate::cli) struct RevokeArgs {
     #[arg(long, value_name = "FILE", value_parser = paths::value_parser())]
     passwords_file: Option<PathBuf>,
     /// Do not ask anything, not even before revoking this device itself
-    #[arg(long)]
+    #[arg(long, short)]
     yes: bool,
 }
 

@@ -258,7 +258,7 @@ fn leaving_tells_of_the_unread_messages_that_it_fetches() -> Result<()> {
     let fixture = Fixture::new("on", &[])?;
     let [ann, bob, _] = &fixture.people;
     fixture.visit(ann, &[], &[&["say", "hello"]])?;
-    fixture.visit(bob, &[], &[&["say", "news"]])?;
+    fixture.visit(bob, &["hello"], &[&["say", "news"]])?;
     assert!(ann.run(&["pool", "leave", POOL])?.stderr.contains("reef has 1 unread message:"));
     fixture.visit(ann, &["hello", "news"], &[]).map(drop)
 }

@@ -222,6 +222,23 @@ fn leaving_hands_over_the_files_and_retractions_that_another_member_cannot() -> 
 }
 
 #[test]
+fn files_that_wait_for_a_revoked_device_reach_its_replacement() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let (sent, [ann, bob, cat]) = (fixture.file("gift", 1_000)?, &fixture.people);
+    cat.must(&["pool", "leave", POOL])?;
+    fixture.visit(bob, &[], &[])?;
+    fixture.alone(ann, || fixture.mail(ann, &["send"], "gift", "held"))?;
+    let bytes = fs::read(&sent)?;
+    fs::remove_file(sent)?;
+    let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
+    phone.link(bob)?;
+    phone.must(&["device", "revoke", "bob", "-y"])?;
+    let _open = [ann.open(POOL)?, phone.open(POOL)?];
+    assert_eq!(fs::read(fixture.fetch(&phone, "gift")?)?, bytes);
+    fixture.wait_for_rows(HELD, 0)
+}
+
+#[test]
 fn logging_out_of_a_closed_pool_neither_accepts_nor_follows() -> Result<()> {
     let fixture = Fixture::with_files(&[])?;
     let [ann, bob, _] = &fixture.people;
@@ -347,6 +364,8 @@ fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounce
     assert!(String::from_utf8(plain(ann, &["withdraw", "pipe"])?.stderr)?.contains("came from a pipe"));
     let message = text(&ann.must_with(&["send", "-"], "more")?["short_id"])?;
     assert!(warnings(ann, &["retract", &message])?.contains("came from a pipe"));
+    let intact = text(&ann.must(&["send", arg(&fixture.file("intact", 6)?)])?["short_id"])?;
+    assert!(warnings(ann, &["retract", &intact])?.contains("of all versions"));
     let (ending, current) = (ann.home.join("daemon.ended"), "follows_only_on_request");
     let record = std::fs::read_to_string(&ending)?;
     std::fs::write(&ending, record.replace(current, "unknown"))?;
