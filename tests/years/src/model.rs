@@ -99,6 +99,8 @@ pub(crate) struct Holder {
     /// Whether its user has chosen a limit that old copies must give way to, also in the trash.
     pub(crate) has_small_mirror: bool,
     pub(crate) posts: BTreeSet<usize>,
+    /// Its offers that it was seen to have expired. It serves them no more, even if they return once retention ends.
+    pub(crate) expired_offers: BTreeSet<String>,
     /// All that its mirror has ever held.
     pub(crate) mirrored: BTreeSet<Content>,
     /// The devices whose offers it has to download, each from some post on.

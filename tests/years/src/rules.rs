@@ -54,6 +54,10 @@ impl Model {
                 shown.insert(only);
             }
         }
+        let old = self.offers().filter(|(_, post, _)| post.device == device && self.may_have_expired(device, post));
+        let ids = old.filter_map(|(.., files)| files.id.clone());
+        let expired = Vec::from_iter(ids.filter(|id| sight.offers.iter().all(|it| it.id != *id)));
+        self.devices[device].expired_offers.extend(expired);
         for (path, &content) in &sight.files {
             self.devices[device].mirrored.extend(path.starts_with("home/mirror").then_some(content));
             self.devices[device].received.extend((!path.starts_with("home")).then_some(content));
@@ -243,7 +247,7 @@ impl Model {
             let mut views = BTreeMap::<String, Vec<Device>>::new();
             let is_late = || {
                 let mut shown = sights.values().flat_map(|it| &it.messages).filter(|it| post_of(it) == Some(number));
-                shown.all(|it| it.from.author.ends_with("[revoked device]"))
+                shown.all(|it| it.from.author.ends_with(']'))
             };
             let is_reader =
                 |it: &Device| post.to.is_none_or(|to| [to, self.author(post)].contains(&self.devices[*it].person));

@@ -70,6 +70,10 @@ impl LateEntries {
         late
     }
 
+    pub(super) fn with_cutoffs_only(&self) -> LateEntries {
+        LateEntries { cutoffs: self.cutoffs.clone(), ..LateEntries::default() }
+    }
+
     /// Returns whether an entry with this id and date is late. It need not be in the log.
     pub(super) fn includes(&self, id: EntryId, dated_ms: u64) -> bool {
         self.cutoffs.get(&id.device).is_some_and(|cutoff| cutoff.excludes(id.counter, dated_ms))

@@ -28,6 +28,7 @@ const KEY_PREFIX: &[u8] = b"recent entries//";
 const BYTES_MAX: usize = 16 << 20;
 /// Each query reads all entries again.
 const ENTRIES_PER_CHAIN_MAX: u64 = 1_024;
+const AMENDMENTS_MAX: usize = 64;
 const SWEEP_INTERVAL_MS: u64 = 60_000;
 
 #[derive(Debug, Default)]
@@ -117,14 +118,21 @@ impl MessageLog {
             .then(|| counters.find(|&counter| !self.recent.entries.contains_key(&EntryId { device, counter })))?
     }
 
-    /// Only the whole chain tells whether a departed device's entries came in time.
+    /// Only the whole chain tells whether a departed device's entries came in time. Those held already stay, and are marked.
     fn may_show_early(&self, device: DeviceId) -> bool {
         device != self.me && !self.has_departed(device) && self.forked_at(device).is_none()
     }
 
-    /// Returns a log of the recent entries alone, if there are any.
+    /// Returns the entries that are shown although earlier ones of their chains are missing.
+    #[doc(hidden)]
+    pub fn ahead_of_chains(&self) -> impl Iterator<Item = EntryId> {
+        self.recent.entries.keys().copied()
+    }
+
+    /// Returns a log of the recent entries with their edits and reactions, if there are any.
     pub(crate) fn excerpt(&self, directory: &Directory, wall_ms: u64) -> Option<MessageLog> {
-        let mut entries = self.recent.entries.values().filter(|entry| self.may_show_early(entry.id.device)).peekable();
+        let mut entries =
+            self.recent.entries.values().filter(|entry| self.forked_at(entry.id.device).is_none()).peekable();
         entries.peek().is_some().then(|| self.log_of(entries, directory, wall_ms))
     }
 
@@ -137,7 +145,14 @@ impl MessageLog {
         let mut excerpt = MessageLog::open(self.pool, self.me, Arc::new(EmptyView), directory, wall_ms);
         (excerpt.keys, excerpt.moderation, excerpt.is_excerpt) = (self.keys.clone(), self.moderation.clone(), true);
         excerpt.conversation.keys.load(&*self.disk.view());
-        for entry in entries.map(|entry| self.unseal(entry.clone())) {
+        excerpt.late = self.late.with_cutoffs_only();
+        let mut all = BTreeMap::new();
+        for entry in entries {
+            let amendments = self.references.to_hash(entry.hash()).take(AMENDMENTS_MAX).filter_map(|id| self.entry(id));
+            all.extend(amendments.map(|it| (it.id, Arc::unwrap_or_clone(it))));
+            all.insert(entry.id, self.unseal(entry.clone()));
+        }
+        for entry in all.into_values() {
             let chain = excerpt.chains.entry(entry.id.device).or_default();
             if chain.is_empty() {
                 chain.truncate_before(entry.id.counter);

@@ -26,6 +26,10 @@ impl References {
         }
     }
 
+    pub(super) fn to_hash(&self, hash: EntryHash) -> impl Iterator<Item = EntryId> {
+        self.by_hash.get(&hash).into_iter().flatten().copied()
+    }
+
     pub(super) fn forget(&mut self, id: EntryId) {
         let Some(hash) = self.hashes.remove(&id) else { return };
         if self.by_hash.get_mut(&hash).is_some_and(|ids| ids.remove(&id) && ids.is_empty()) {

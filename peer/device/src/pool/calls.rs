@@ -10,7 +10,7 @@ use super::caller::{Call, Caller, Subscriber};
 use super::machine::Pending;
 use super::naming::{find_message, find_reader};
 use super::open::OpenPool;
-use super::{conversation, delivery, map, offer_versions, previews, view, votes, whisper_threads};
+use super::{conversation, delivery, map, previews, view, votes, whisper_threads};
 use crate::api::{Allowed, ApiError, CaptionedOffer, ErrorCode, Event, Reply, Request};
 
 /// The maximum number of messages per reply.
@@ -42,12 +42,6 @@ impl OpenPool {
         Call { request, caller }: Call,
         mut downloads: impl Iterator<Item = Root>,
     ) -> Option<(FileRequest, Caller)> {
-        if let Request::History { limit, before } = &request
-            && let Some(messages) = self.with_recent(before.as_deref(), *limit, view::message_by_id)
-        {
-            caller.answer(Ok(Reply::History(messages)));
-            return None;
-        }
         let refused = |error| caller.answer(Err(error));
         let peer = &self.machine.peer;
         match request {
@@ -74,21 +68,15 @@ impl OpenPool {
                     Err(error) => refused(error),
                 }
             }
-            Request::Search(search) => {
-                caller.answer(conversation::search_history(peer, &search, self.machine.now_ms()))
-            }
+            Request::Search(search) => caller.answer(self.read_timeline(|it| it.search(&search))),
             Request::Retract { message } => match find_message(peer, &message) {
                 Ok(id) => self.retract_message(id, caller),
                 Err(error) => refused(error),
             },
-            Request::History { limit, before } => match before.map(|id| find_message(peer, &id)).transpose() {
-                Err(error) => refused(error),
-                Ok(before) => {
-                    let messages = view::messages_before(&self.machine.peer, before, self.machine.now_ms())
-                        .take(limit.min(HISTORY_MESSAGES_MAX));
-                    caller.answer(Ok(Reply::History(newest_that_fit(messages))));
-                }
-            },
+            Request::History { limit, before } => caller.answer(self.read_timeline(|timeline| {
+                let messages = timeline.messages_before(before.as_deref())?;
+                Ok(Reply::History(newest_that_fit(messages.take(limit.min(HISTORY_MESSAGES_MAX)))))
+            })),
             Request::Receipts { message } => caller.answer(delivery::receipts(peer, &message)),
             Request::Undelivered => caller.answer(Ok(Reply::Undelivered(delivery::undelivered_count(peer)))),
             Request::MailboxBusy => caller.answer(Ok(Reply::MailboxBusy(peer.is_mailbox_busy()))),
@@ -140,8 +128,8 @@ impl OpenPool {
                 return Some((FileRequest::GetSelected { offer, to, allow, only, replace }, caller));
             }
             Request::PastOffers { words, from } => {
-                let found = offer_versions::past_offers(peer, &words, from.as_deref(), self.machine.now_ms());
-                caller.answer(Ok(Reply::PastOffers(newest_that_fit(found))));
+                let found = self.read_timeline(|it| newest_that_fit(it.past_offers(&words, from.as_deref())));
+                caller.answer(Ok(Reply::PastOffers(found)));
             }
             Request::Uploads => {
                 caller.answer(Ok(Reply::Uploads(newest_that_fit(self.upload_views(false).into_iter().rev()))))

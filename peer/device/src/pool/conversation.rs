@@ -1,16 +1,12 @@
-//! Handlers for requests that post, edit and search messages.
+//! Handlers for requests that post and edit messages.
 
 use rockpool_peer_core::mentions::mentioned_accounts;
 use rockpool_peer_core::names::unix_lines;
-use rockpool_peer_core::{Body, Command, Edit, EntryId, Peer, Reaction, StoredEntry, Text, WhisperContent};
-use rockpool_text::fold;
+use rockpool_peer_core::{Body, Command, Edit, Peer, Reaction, StoredEntry, Text, WhisperContent};
 
-use super::naming::{author_filter, find_message, find_reader};
+use super::naming::{find_message, find_reader};
 use super::view;
-use crate::api::{ApiError, ErrorCode, Event, LINE_BYTES_MAX, Remedy, Reply, Search};
-
-/// The maximum number of log entries scanned per search request, so that a search does not delay messages.
-const SEARCH_ENTRIES_MAX: usize = 500;
+use crate::api::{ApiError, ErrorCode, Event, Remedy};
 
 /// Normalizes message text: converts line endings to LF, and strips a BOM and trailing newlines. Rejects NUL.
 pub(super) fn normalize_text(text: &str) -> Result<String, ApiError> {
@@ -67,29 +63,4 @@ pub(super) fn entry_event(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Opti
         }),
         _ => None,
     }
-}
-
-/// Searches the next batch of the history, newest first.
-pub(super) fn search_history(peer: &Peer, search: &Search, now_ms: u64) -> Result<Reply, ApiError> {
-    let gone = || ApiError::new(ErrorCode::NotFound, "the history has changed meanwhile: try again");
-    let place = |text| peer.log().place(find_message(peer, text)?).ok_or_else(gone);
-    let before = search.before.as_deref().map(place).transpose()?;
-    let words: Vec<String> = search.words.iter().map(|word| fold(word)).collect();
-    let is_by_author = author_filter(peer, search.from.as_deref());
-    let matches = |id: &EntryId| {
-        let text = || peer.message(*id).map(|message| fold(&message.text.text));
-        is_by_author(id.device) && text().is_some_and(|text| words.iter().all(|word| text.contains(word)))
-    };
-    let (mut messages, mut bytes, mut last) = (Vec::new(), 0, None);
-    for id in peer.log().before(before).take(SEARCH_ENTRIES_MAX) {
-        last = Some(id);
-        let found = Some(id).filter(matches).and_then(|id| view::message_by_id(peer, id, now_ms));
-        let Some(found) = found.filter(|found| !search.mentions || found.marks.mentions_me) else { continue };
-        bytes += serde_json::to_vec(&found).map_or(0, |text| text.len());
-        messages.push(found);
-        if bytes > LINE_BYTES_MAX / 2 {
-            break;
-        }
-    }
-    Ok(Reply::Found { messages, before: last.map(view::message_id) })
 }

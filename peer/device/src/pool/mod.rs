@@ -81,6 +81,7 @@ mod shared_settings;
 mod stored;
 mod stored_pool;
 mod svg;
+mod timeline;
 mod transfer_settings;
 pub mod transfers;
 mod upgrade;

@@ -20,6 +20,16 @@ pub(super) fn short_message_id(peer: &Peer, id: EntryId) -> String {
 
 /// Resolves a short or full message id. A full id is accepted even if the entry is not in the log.
 pub(super) fn find_message(peer: &Peer, text: &str) -> Result<EntryId, ApiError> {
+    let id = find_shown_message(peer, text)?;
+    if peer.log().ahead_of_chains().any(|it| it == id) && text.replacen(':', ".", 1).parse::<EntryId>().is_err() {
+        let why = format!("message {text} has come ahead of earlier ones: try again once they have arrived");
+        return Err(ApiError::new(ErrorCode::NotFound, why));
+    }
+    Ok(id)
+}
+
+/// Like [`find_message`], but also finds those that have come ahead of a long history.
+pub(super) fn find_shown_message(peer: &Peer, text: &str) -> Result<EntryId, ApiError> {
     if let Ok(whole) = text.replacen(':', ".", 1).parse() {
         return Ok(whole);
     }
@@ -30,7 +40,9 @@ pub(super) fn find_message(peer: &Peer, text: &str) -> Result<EntryId, ApiError>
     };
     let beginning = beginning.to_ascii_lowercase();
     let ids = peer.log().have().map(|(device, _)| EntryId { device, counter });
-    let ids = ids.filter(|id| id.device.to_string().starts_with(&beginning) && peer.log().kind(*id).is_some());
+    let ids = ids.filter(|id| peer.log().kind(*id).is_some());
+    let ahead = peer.log().ahead_of_chains().filter(|id| id.counter == counter);
+    let ids = ids.chain(ahead).filter(|id| id.device.to_string().starts_with(&beginning));
     exactly_one(ids, &format!("message {text}"))
         .map_err(|error| error.with_remedy(Remedy::CheckHistory, ": rockpool history shows the ids"))
 }

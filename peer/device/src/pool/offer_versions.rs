@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use rockpool_peer_core::downloads::{DownloadManager, DownloadRecord, Replace};
-use rockpool_peer_core::{EntryId, FileOffer, Kind, Manifest, Peer, Root};
+use rockpool_peer_core::{EntryId, FileOffer, Manifest, Peer, Root};
 
 use super::displaced::Displaced;
 use super::view;
@@ -125,33 +125,6 @@ pub(super) fn earlier_downloads(
         (is_replaced || may_copy).then(|| EarlierDownload { root, record: old.clone(), is_replaced })
     };
     related.into_iter().enumerate().filter_map(describe).collect()
-}
-
-/// Returns the offers whose names or captions contain all `words`, newest first.
-pub(super) fn past_offers(
-    peer: &Peer,
-    words: &[String],
-    from: Option<&str>,
-    now_ms: u64,
-) -> impl Iterator<Item = PastOffer> {
-    let words = Vec::from_iter(words.iter().map(|word| rockpool_text::fold(word)));
-    let is_by_author = super::naming::author_filter(peer, from);
-    let matches = move |(id, offer): &(EntryId, &FileOffer)| {
-        let name = rockpool_text::fold(&offer.name);
-        let caption = || rockpool_text::fold(&peer.offer_as_message(*id).unwrap_or_default().text.text);
-        is_by_author(id.device)
-            && !peer.log().awaits_expiry(*id)
-            && words.iter().all(|word| name.contains(word) || caption().contains(word))
-    };
-    let (mut newer, mut next_message) = (peer.log().before(None), None);
-    let is_message = |id: &EntryId| {
-        peer.log().kind(*id) == Some(Kind::Text) || peer.log().whisper_info(*id).is_some_and(|it| it.files.is_none())
-    };
-    all_offers(peer).filter(matches).map(move |(id, offer)| {
-        next_message = newer.by_ref().take_while(|it| *it != id).filter(is_message).last().or(next_message);
-        let next_message = Some(next_message.map(view::message_id).unwrap_or_default());
-        PastOffer { next_message, ..past_offer(peer, id, offer, now_ms) }
-    })
 }
 
 pub(super) fn past_offer(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u64) -> PastOffer {

@@ -10,8 +10,7 @@ use rockpool_seal::ExchangeSecret;
 use rockpool_trust::AccountKeys;
 
 use super::machine::{Machine, Pending};
-use super::naming::find_message;
-use super::{conversation, view};
+use super::timeline::{RecentItems, Timeline};
 use crate::api::queries::{Answer, Query};
 use crate::api::{ApiError, MessageView, Reply, Search};
 use crate::home::{DeviceSecret, Home, random};
@@ -19,6 +18,7 @@ use crate::home::{DeviceSecret, Home, random};
 /// A pool's stored history.
 pub struct StoredPool {
     machine: Machine,
+    recent: RecentItems,
 }
 
 /// What a pool's mailbox may lack of this device's.
@@ -69,7 +69,8 @@ impl StoredPool {
         if home.is_account_deleted() {
             machine.peer.disregard_mailbox();
         }
-        Ok(StoredPool { machine })
+        let now_ms = machine.now_ms();
+        Ok(StoredPool { recent: RecentItems::read(&mut machine.peer, now_ms), machine })
     }
 
     /// Counts the messages, retractions and withdrawals that would be out of reach without these copies.
@@ -122,29 +123,30 @@ impl StoredPool {
 
     /// Returns the last `limit` messages before the message `before`, or overall, oldest first.
     pub fn history(&self, limit: usize, before: Option<&str>) -> Result<Vec<MessageView>, ApiError> {
-        let before = before.map(|id| find_message(self.peer(), id)).transpose()?;
-        let mut messages: Vec<_> =
-            view::messages_before(self.peer(), before, self.machine.now_ms()).take(limit).collect();
+        let mut messages = Vec::from_iter(self.timeline().messages_before(before)?.take(limit));
         messages.reverse();
         Ok(messages)
     }
 
     /// Searches the next batch of the history, as [`Request::Search`](crate::api::Request::Search) does.
     pub fn search(&self, search: &Search) -> Result<Reply, ApiError> {
-        conversation::search_history(self.peer(), search, self.machine.now_ms())
+        self.timeline().search(search)
     }
 
     /// Returns the matching offers, oldest first, as [`Request::PastOffers`](crate::api::Request::PastOffers) does.
     pub fn past_offers(&self, words: &[String], from: Option<&str>) -> Vec<crate::api::PastOffer> {
-        let mut found =
-            Vec::from_iter(super::offer_versions::past_offers(self.peer(), words, from, self.machine.now_ms()));
+        let mut found = Vec::from_iter(self.timeline().past_offers(words, from));
         found.reverse();
         found
     }
 
     #[doc(hidden)]
     pub fn query(&self, query: &Query) -> Result<Answer, ApiError> {
-        super::queries::answer(self.peer(), query, self.machine.now_ms())
+        super::queries::answer(self.timeline(), query)
+    }
+
+    fn timeline(&self) -> Timeline<'_> {
+        Timeline { peer: self.peer(), recent: &self.recent, now_ms: self.machine.now_ms() }
     }
 
     fn peer(&self) -> &Peer {

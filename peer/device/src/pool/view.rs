@@ -216,15 +216,6 @@ fn format_recipient(peer: &Peer, to: Recipient) -> String {
     }
 }
 
-/// Returns the messages before `before`, or all messages, newest first.
-pub(super) fn messages_before(peer: &Peer, before: Option<EntryId>, now_ms: u64) -> impl Iterator<Item = MessageView> {
-    let older = peer.log().before(before.and_then(|id| peer.log().place(id)));
-    let older = older
-        .filter(|id| peer.log().kind(*id) == Some(Kind::Text) || peer.log().whisper_info(*id).is_some())
-        .filter_map(|id| peer.log().entry(id));
-    older.filter_map(move |entry| message_view(peer, &entry, now_ms))
-}
-
 pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u64) -> OfferView {
     OfferView {
         id: offer.manifest_root.to_string(),
@@ -381,7 +372,10 @@ mod tests {
         };
         let said = write(1, None, Body::Text("hello".into())).without_body();
         let retract = write(2, Some(said.hash()), Body::Retract(said.id));
-        let shown = |entries: &[StoredEntry]| messages_before(&peer_with_entries(entries), None, 9).collect::<Vec<_>>();
+        let shown = |entries: &[StoredEntry]| {
+            let (peer, recent) = (&peer_with_entries(entries), &Default::default());
+            Vec::from_iter(crate::pool::timeline::Timeline { peer, recent, now_ms: 9 }.messages_before(None).unwrap())
+        };
         assert!(shown(std::slice::from_ref(&said)).is_empty());
         assert!(matches!(shown(&[said, retract]).as_slice(), [message] if message.retracted));
     }

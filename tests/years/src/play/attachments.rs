@@ -28,8 +28,11 @@ impl Play<'_> {
         let (holder, out) = (&self.model.devices[post.device], disk::read(&self.folder(post.device).join("out"), ""));
         let is_intact = files.tree.iter().all(|(path, it)| out.get(path) == Some(it))
             && self.model.offers().all(|(other, _, it)| other == number || it.tree != files.tree);
-        (is_intact && !holder.was_rolled_back && !self.model.is_out(post.device))
-            .then(|| (post.device, files.tree.clone()))
+        (is_intact
+            && !holder.was_rolled_back
+            && !holder.expired_offers.contains(&offer.id)
+            && !self.model.is_out(post.device))
+        .then(|| (post.device, files.tree.clone()))
     }
 
     fn lists(&self, device: Device, offer: &OfferView) -> bool {
@@ -126,8 +129,9 @@ impl Play<'_> {
 
     /// Checks rule 7 for each offer that a device lacks, once the downloads rest.
     pub(super) fn check_attachments(&mut self, device: Device) -> Result<()> {
-        let downloads = self.downloads(device)?;
         for offer in self.sights[&device].offers.clone() {
+            // An automatic download may have begun during the last turn.
+            let downloads = self.downloads(device)?;
             let Some((.., files)) = self.model.offers().find(|(.., it)| it.id.as_ref() == Some(&offer.id)) else {
                 continue;
             };
@@ -162,7 +166,10 @@ impl Play<'_> {
         let mut contents = BTreeSet::from_iter(tree.values().copied().filter(|_| is_held));
         for device in Vec::from_iter(self.sights.keys().copied()) {
             let (holder, out) = (&self.model.devices[device], disk::read(&self.folder(device).join("out"), ""));
-            if holder.id == offer.from.device_id && !holder.was_rolled_back {
+            if holder.id == offer.from.device_id
+                && !holder.was_rolled_back
+                && !holder.expired_offers.contains(&offer.id)
+            {
                 contents.extend(tree.iter().filter(|(path, it)| out.get(*path) == Some(it)).map(|(_, it)| *it));
             }
             let has_all = |it: &ListedDownload| {

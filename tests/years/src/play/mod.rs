@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use crate::disk::{self, Tree};
 use crate::history::{Act, History, Step};
-use crate::model::{Model, Post, Sight};
+use crate::model::{Model, Post, Sight, post_of};
 use crate::world::{DAY_MS, Device, Fault, NAMES, Person, World, folder_of};
 
 /// Time for linked devices to exchange what is new.
@@ -312,6 +312,15 @@ impl Play<'_> {
         let Answer::Timeline(items) = self.world.query(device, &query)? else { bail!("another kind of answer") };
         let ids = items.iter().filter(|it| matches!(it, TimelineItem::Message(_))).map(TimelineItem::id);
         ensure!(ids.eq(self.sights[&device].messages.iter().map(|it| &it.id)), "rule 4: d{device} has two histories");
+        let (mut found, mut next) = (Vec::new(), None);
+        while let Some(Reply::Found { messages, before: before @ Some(_) }) =
+            self.query(device, json!({ "kind": "search", "words": [], "before": next }))?
+        {
+            found.extend(messages.into_iter().map(|it| it.id));
+            next = before;
+        }
+        let texts = self.sights[&device].messages.iter().rev().filter(|it| post_of(it).is_some());
+        ensure!(texts.map(|it| &it.id).eq(&found), "rule 4: a search on d{device} differs from its history");
         Ok(())
     }
 

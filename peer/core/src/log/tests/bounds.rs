@@ -207,3 +207,17 @@ fn entries_far_ahead_outlast_a_restart_but_not_their_retraction_or_expiry() {
     write_pending_batch(&mut log, &mut disk);
     assert!(open_log(2, &disk).excerpt(&directory, 100_000).is_none());
 }
+
+#[test]
+fn entry_far_ahead_shows_the_amendments_in_the_log() {
+    let (directory, chain, [mut log, mut other]) = (directory(&[1, 2, 3]), text_chain(1, 20), [2, 3].map(empty_log));
+    chain.iter().for_each(|entry| drop(other.insert(&directory, entry.clone(), 2_000)));
+    let reaction = crate::Reaction { target: chain[19].id, sign: "+".into(), removed: false };
+    let reaction = other.append(&keys(3), &directory, 2_000, Body::Reaction(reaction));
+    log.thresholds = Thresholds::LOW;
+    log.insert(&directory, chain[19].clone(), 2_000);
+    log.insert(&directory, (*reaction).clone(), 2_000);
+    log.index_conversation(&directory, &reaction);
+    let shown = log.excerpt(&directory, 2_000).unwrap().message(&directory, &chain[19]).unwrap();
+    assert_eq!(shown.reactions.len(), 1);
+}
