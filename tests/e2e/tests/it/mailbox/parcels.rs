@@ -15,6 +15,12 @@ fn arg(path: &Path) -> &str {
     path.to_str().expect("the temporary folder's name is UTF-8")
 }
 
+/// Runs a command without `--json`.
+fn plain(device: &Device, words: &[&str]) -> Result<std::process::Output> {
+    let program = device.command(&[])?.get_program().to_owned();
+    Ok(std::process::Command::new(program).arg("--home").arg(&device.home).args(words).output()?)
+}
+
 fn wait_for_state(device: &Device, name: &str, state: &str) -> Result<()> {
     wait_until(&format!("{name} is {state} at {}", device.name), DEADLINE, || {
         let offers = device.must(&["offers"]).ok()?;
@@ -232,9 +238,11 @@ fn files_that_wait_for_a_revoked_device_reach_its_replacement() -> Result<()> {
     fs::remove_file(sent)?;
     let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
     phone.link(bob)?;
-    phone.must(&["device", "revoke", "bob", "-y"])?;
+    let revoked = plain(&phone, &["device", "revoke", "bob", "--yes"])?;
+    assert!(revoked.status.success());
     let _open = [ann.open(POOL)?, phone.open(POOL)?];
     assert_eq!(fs::read(fixture.fetch(&phone, "gift")?)?, bytes);
+    assert!(String::from_utf8(revoked.stderr)?.contains("no messages of reef yet"));
     fixture.wait_for_rows(HELD, 0)
 }
 
@@ -323,10 +331,6 @@ fn files_wait_in_the_store_that_the_operator_names() -> Result<()> {
 fn a_pipe_keeps_the_last_copy_and_a_caption_is_saved_and_never_erased_unannounced() -> Result<()> {
     let fixture = Fixture::with_files(&[])?;
     let ([ann, bob, _], sent) = (&fixture.people, fixture.file("tide", 500)?);
-    let plain = |device: &Device, words: &[&str]| -> Result<_> {
-        let program = device.command(&[])?.get_program().to_owned();
-        Ok(std::process::Command::new(program).arg("--home").arg(&device.home).args(words).output()?)
-    };
     let piped = || Some(files::fingerprints(&bob.home.join("pipes")).ok()?.len());
     let (offer, low) = fixture.alone(ann, || {
         let mail = |name, size| fixture.file(name, size).and_then(|_| fixture.mail(ann, &["send"], name, "held"));
