@@ -48,7 +48,10 @@ pub(super) fn merge(messages: Vec<MessageView>, offers: Vec<PastOffer>, limit: u
     let mut latest = messages.len();
     let place = |offer: PastOffer| {
         let known = offer.next_message.as_deref().and_then(|id| places.get(id).copied());
-        latest = latest.min(known.unwrap_or_else(|| messages.partition_point(|it| it.at_ms <= offer.at_ms)));
+        // A slow clock gives all the same time. An offer whose next message is not listed is then the older.
+        let is_earlier =
+            |it: &MessageView| it.at_ms < offer.at_ms || (it.at_ms == offer.at_ms && offer.next_message.is_none());
+        latest = latest.min(known.unwrap_or_else(|| messages.partition_point(is_earlier)));
         (latest, offer)
     };
     let (mut offers, mut lines) = (Vec::from_iter(offers.into_iter().rev().map(place)), Vec::new());
@@ -74,15 +77,17 @@ mod tests {
         };
         let messages =
             [("1", 1), ("3", 3), ("5", 5)].map(|(id, at_ms)| serde_json::from_value(line(id, at_ms)).unwrap());
-        let offers = [("2", 99, Some("3")), ("4", 4, None), ("6", 0, Some(""))].map(|(id, at_ms, next)| {
-            let past =
-                serde_json::json!({ "offer": line(id, at_ms), "at_ms": at_ms, "open": true, "next_message": next });
-            serde_json::from_value(past).unwrap()
-        });
+        let offers = [("0", 1, Some("unlisted")), ("2", 99, Some("3")), ("4", 4, None), ("6", 0, Some(""))].map(
+            |(id, at_ms, next)| {
+                let past =
+                    serde_json::json!({ "offer": line(id, at_ms), "at_ms": at_ms, "open": true, "next_message": next });
+                serde_json::from_value(past).unwrap()
+            },
+        );
         let ids = merge(messages.into(), offers.into(), 9).into_iter().map(|line| match line {
             TimelineItem::Message(it) => it.id,
             TimelineItem::Offer(it) => it.offer.id,
         });
-        assert_eq!(String::from_iter(ids), "123456");
+        assert_eq!(String::from_iter(ids), "0123456");
     }
 }

@@ -99,6 +99,9 @@ pub(super) async fn export_history(context: &Context, args: ExportArgs) -> Resul
     let messages = find_messages(&mut source, Search::default(), usize::MAX).await?;
     let offers = if args.offers || !context.json { read_offers(&mut source, usize::MAX).await? } else { Vec::new() };
     drop(source);
+    if messages.iter().any(|it| it.gap_before) {
+        note!("Warning: the export is incomplete, since some messages have not arrived on this device yet");
+    }
     let mut messages = super::offer_history::merge(messages, offers, usize::MAX);
     messages.retain(|item| match item {
         TimelineItem::Message(message) => args.whispers || message.marks.whispered_to.is_none(),

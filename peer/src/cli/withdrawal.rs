@@ -41,7 +41,7 @@ pub(super) async fn confirm_retraction(context: &Context, message: &str, yes: bo
     let mut local = LocalClient::connect(&context.home).await?;
     // Nobody knows here what the other versions held, so even intact originals are no reason not to ask.
     let effect = endangered_copy(&mut local, &context.home, &[past.offer]).await.filter(|_| past.open).unwrap_or(
-        "deletes the mirrors' copies, of all versions if the offer is followed. A file that you no longer have may be lost",
+        "deletes any copies in mirrors and the mailbox, of all versions if the offer is followed. A file that you no longer have may be lost",
     );
     note!("Warning: retracting {effect}");
     confirm(context, "Retract it?", !std::io::stdin().is_terminal())

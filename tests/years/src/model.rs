@@ -100,7 +100,7 @@ pub(crate) struct Holder {
     pub(crate) has_small_mirror: bool,
     pub(crate) posts: BTreeSet<usize>,
     /// Its offers that it was seen to have expired. It serves them no more, even if they return once retention ends.
-    pub(crate) expired_offers: BTreeSet<String>,
+    pub(crate) expired_offers: BTreeSet<usize>,
     /// All that its mirror has ever held.
     pub(crate) mirrored: BTreeSet<Content>,
     /// The devices whose offers it has to download, each from some post on.

@@ -55,8 +55,8 @@ impl Model {
             }
         }
         let old = self.offers().filter(|(_, post, _)| post.device == device && self.may_have_expired(device, post));
-        let ids = old.filter_map(|(.., files)| files.id.clone());
-        let expired = Vec::from_iter(ids.filter(|id| sight.offers.iter().all(|it| it.id != *id)));
+        let ids = old.filter_map(|(number, _, files)| Some((number, files.id.as_ref()?)));
+        let expired = Vec::from_iter(ids.filter(|(_, id)| sight.offers.iter().all(|it| it.id != **id)).map(|it| it.0));
         self.devices[device].expired_offers.extend(expired);
         for (path, &content) in &sight.files {
             self.devices[device].mirrored.extend(path.starts_with("home/mirror").then_some(content));

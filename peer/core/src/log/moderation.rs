@@ -113,7 +113,7 @@ impl MessageLog {
     }
 
     /// Whispers are exempt, since a moderator cannot know what they say.
-    fn may_moderate(&self, directory: &Directory, by: DeviceId, id: EntryId, kind: Kind) -> bool {
+    pub(super) fn may_moderate(&self, directory: &Directory, by: DeviceId, id: EntryId, kind: Kind) -> bool {
         matches!(kind, Kind::Text | Kind::FileOffer)
             && outranks(directory, by, id.device)
             && self.is_moderation_on(directory)

@@ -5,14 +5,14 @@
 //!   the log                                            recent entries
 //! ```
 //!
-//! A chain has no gaps, and receipts, marks and trust all rest on that. So these entries stay outside it, and have no effect.
+//! A chain has no gaps, and receipts, marks and trust all rest on that. So these entries stay outside it, and change nothing in it.
 //! They are read through a second log, the *excerpt*. They are stored, since the rest may not come for weeks.
 //!
 //! | key in `Table::Bodies`, whose deletions are scrubbed | value |
 //! |---|---|
 //! | [`KEY_PREFIX`], device, counter | the encoded `Entry` |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rockpool_proto::{DeviceId, PoolId};
@@ -24,10 +24,11 @@ use crate::roster::Directory;
 
 /// As long as a device's id, which it must not begin.
 const KEY_PREFIX: &[u8] = b"recent entries//";
-/// The bytes that are held of all chains. Retractions may take as much again.
+/// The bytes that are held of all chains. Retractions may exceed each limit by as much again.
 const BYTES_MAX: usize = 16 << 20;
+const BYTES_PER_CHAIN_MAX: usize = BYTES_MAX / 4;
 /// Each query reads all entries again.
-const ENTRIES_PER_CHAIN_MAX: u64 = 1_024;
+const ENTRIES_PER_CHAIN_MAX: usize = 1_024;
 const AMENDMENTS_MAX: usize = 64;
 const SWEEP_INTERVAL_MS: u64 = 60_000;
 
@@ -45,6 +46,10 @@ impl RecentEntries {
         RecentEntries { bytes: entries.values().map(StoredEntry::wire_bytes).sum(), entries, swept_ms: None }
     }
 
+    fn of(&self, device: DeviceId) -> impl DoubleEndedIterator<Item = &StoredEntry> {
+        self.entries.range(EntryRange::whole(device).ids()).map(|(_, entry)| entry)
+    }
+
     pub(super) fn handle_retraction(&mut self, target: EntryId) {
         self.swept_ms.take_if(|_| self.entries.contains_key(&target));
     }
@@ -58,19 +63,23 @@ impl MessageLog {
     /// Holds a verified entry, if it is far ahead of its chain or follows a held one.
     pub(super) fn hold_if_recent(&mut self, entry: &StoredEntry) {
         let (id, Thresholds { far_behind, recent_entries, .. }) = (entry.id, self.thresholds);
-        let is_recent = match self.recent.entries.range(EntryRange::whole(id.device).ids()).next_back() {
-            Some((last, _)) => id.counter > last.counter.saturating_sub(recent_entries),
+        let is_recent = match self.recent.of(id.device).next_back() {
+            Some(last) => id.counter > last.id.counter.saturating_sub(recent_entries),
             None => id.counter - self.chain_length(id.device) > far_behind,
         };
-        let retracts_held = matches!(&entry.body, Body::Retract(target) if self.recent.entries.contains_key(target));
+        let target = if let Body::Retract(target) = &entry.body { self.recent.entries.get(target) } else { None };
+        let (retracts_held, retracts_body) = (target.is_some(), target.is_some_and(|it| !it.is_dropped()));
         if !(is_recent || retracts_held) || !self.may_show_early(id.device) {
             return;
         }
-        self.forget_recent_up_to(EntryId { counter: id.counter.saturating_sub(ENTRIES_PER_CHAIN_MAX), ..id });
-        let is_new = self.recent.entries.get(&id).is_none_or(|held| held.hash() != entry.hash());
-        if is_new && (self.recent.bytes < BYTES_MAX || (retracts_held && self.recent.bytes < 2 * BYTES_MAX)) {
+        let chain = Vec::from_iter(self.recent.of(id.device));
+        let share = 1 + usize::from(retracts_held);
+        let has_room = chain.len() < share * ENTRIES_PER_CHAIN_MAX
+            && chain.iter().map(|it| it.wire_bytes()).sum::<usize>() < share * BYTES_PER_CHAIN_MAX
+            && self.recent.bytes < share * BYTES_MAX;
+        if has_room && self.recent.entries.get(&id).is_none_or(|held| held.hash() != entry.hash()) {
             self.put_recent(entry.clone());
-            self.recent.swept_ms.take_if(|_| entry.kind == Kind::Retract || self.retractions.contains_key(&id));
+            self.recent.swept_ms.take_if(|_| retracts_body || self.retractions.contains_key(&id));
         }
     }
 
@@ -118,9 +127,11 @@ impl MessageLog {
             .then(|| counters.find(|&counter| !self.recent.entries.contains_key(&EntryId { device, counter })))?
     }
 
-    /// Only the whole chain tells whether a departed device's entries came in time. Those held already stay, and are marked.
+    /// Only the whole chain tells whether a departed device's entries came in time. Once some are shown, they stay, marked,
+    /// and later ones may retract them.
     fn may_show_early(&self, device: DeviceId) -> bool {
-        device != self.me && !self.has_departed(device) && self.forked_at(device).is_none()
+        let is_shown = !self.has_departed(device) || self.recent.of(device).next().is_some();
+        device != self.me && is_shown && self.forked_at(device).is_none()
     }
 
     /// Returns the entries that are shown although earlier ones of their chains are missing.
@@ -129,11 +140,34 @@ impl MessageLog {
         self.recent.entries.keys().copied()
     }
 
-    /// Returns a log of the recent entries with their edits and reactions, if there are any.
+    /// Returns a log of the recent entries and those related to them, if there are any.
     pub(crate) fn excerpt(&self, directory: &Directory, wall_ms: u64) -> Option<MessageLog> {
         let mut entries =
             self.recent.entries.values().filter(|entry| self.forked_at(entry.id.device).is_none()).peekable();
         entries.peek().is_some().then(|| self.log_of(entries, directory, wall_ms))
+    }
+
+    /// Adds the log's entries that these edit or retract, and the log's amendments of both.
+    fn with_related<'a>(
+        &self,
+        entries: impl Iterator<Item = &'a StoredEntry>,
+        directory: &Directory,
+    ) -> BTreeMap<EntryId, StoredEntry> {
+        let logged = |id| Some((id, Arc::unwrap_or_clone(self.entry(id)?)));
+        let mut all = BTreeMap::from_iter(entries.map(|entry| (entry.id, self.unseal(entry.clone()))));
+        let targets = BTreeSet::from_iter(all.values().filter_map(|entry| match self.plaintext(directory, entry)?.0 {
+            Body::Retract(target) => Some(target),
+            Body::Edit(edit) => Some(edit.target),
+            _ => None,
+        }));
+        all.extend(targets.into_iter().filter_map(logged));
+        for (id, hash) in Vec::from_iter(all.values().map(|entry| (entry.id, entry.hash()))) {
+            let attached = [Kind::Edit, Kind::Reaction].into_iter().flat_map(|kind| self.amendments(id, kind).rev());
+            let mut amendments = Vec::from_iter(attached.chain(self.references.to_hash(hash)));
+            amendments.sort_by_key(|it| !directory.same_account(it.device, id.device));
+            all.extend(amendments.into_iter().take(AMENDMENTS_MAX).filter_map(logged));
+        }
+        all
     }
 
     fn log_of<'a>(
@@ -146,12 +180,13 @@ impl MessageLog {
         (excerpt.keys, excerpt.moderation, excerpt.is_excerpt) = (self.keys.clone(), self.moderation.clone(), true);
         excerpt.conversation.keys.load(&*self.disk.view());
         excerpt.late = self.late.with_cutoffs_only();
-        let mut all = BTreeMap::new();
-        for entry in entries {
-            let amendments = self.references.to_hash(entry.hash()).take(AMENDMENTS_MAX).filter_map(|id| self.entry(id));
-            all.extend(amendments.map(|it| (it.id, Arc::unwrap_or_clone(it))));
-            all.insert(entry.id, self.unseal(entry.clone()));
-        }
+        let all = self.with_related(entries, directory);
+        // Only this log knows whether moderation is on.
+        let moderated = BTreeSet::from_iter(all.values().filter_map(|by| {
+            let Body::Retract(target) = by.body else { return None };
+            let is_permitted = self.may_moderate(directory, by.id.device, target, all.get(&target)?.kind);
+            (is_permitted && !self.late.includes(by.id, by.header.time.ms)).then_some(target)
+        }));
         for entry in all.into_values() {
             let chain = excerpt.chains.entry(entry.id.device).or_default();
             if chain.is_empty() {
@@ -160,7 +195,7 @@ impl MessageLog {
                 chain.skip_to(entry.id.counter);
             }
             if chain.check_next(&entry).is_ok() {
-                let is_retracted = |id: &EntryId| self.is_retracted(directory, *id);
+                let is_retracted = |id: &EntryId| self.is_retracted(directory, *id) || moderated.contains(id);
                 let is_gone = is_retracted(&entry.id)
                     || self.is_moderated(directory, entry.id, entry.kind)
                     || matches!(&entry.body, Body::Edit(edit) if is_retracted(&edit.target))
@@ -169,6 +204,7 @@ impl MessageLog {
             }
         }
         excerpt.restore_conversation(directory, self.conversation.secret.clone());
+        (excerpt.sweeps, excerpt.clock_doubt) = (self.sweeps.clone(), self.clock_doubt);
         excerpt
     }
 }

@@ -26,7 +26,8 @@ impl OpenPool {
                 Ok(Answer::ActiveUploads(view::first_that_fit(self.upload_views(true).into_iter())))
             }
             Query::MailboxUploads => Ok(Answer::MailboxUploads(self.mailbox_uploads())),
-            _ => self.read_timeline(|timeline| answer(timeline, query)),
+            Query::Timeline { .. } => self.read_timeline(|timeline| answer(timeline, query)),
+            _ => answer(Timeline { peer: self.peer(), recent: &RecentItems::default(), now_ms: self.now_ms() }, query),
         }
     }
 

@@ -17,23 +17,53 @@ const PAGE_ITEMS_MAX: usize = 1_000;
 /// The maximum number of log entries scanned per search request, so that a search does not delay messages.
 const SEARCH_ENTRIES_MAX: usize = 500;
 
-/// The items that are not in the log yet.
+/// What the entries ahead of a long history add to the log's items, or change in them.
 #[derive(Default)]
 pub(super) struct RecentItems {
+    /// The places of the items that the log lacks.
     order: BTreeSet<OrderKey>,
     items: BTreeMap<EntryId, (OrderKey, TimelineItem)>,
+    hidden: BTreeSet<EntryId>,
 }
 
 impl RecentItems {
     pub(super) fn read(peer: &mut Peer, now_ms: u64) -> RecentItems {
+        let item = |peer: &Peer, id| Timeline { peer, recent: &RecentItems::default(), now_ms }.item(id);
         let list = |peer: &Peer| {
-            let timeline = Timeline { peer, recent: &RecentItems::default(), now_ms };
-            let placed = |id| Some((id, (peer.log().place(id)?, timeline.item(id)?)));
-            BTreeMap::from_iter(peer.log().in_order().filter_map(placed))
+            Vec::from_iter(peer.log().in_order().filter_map(|id| Some((id, peer.log().place(id)?, item(peer, id)))))
         };
-        let items = peer.read_recent(list).unwrap_or_default();
-        RecentItems { order: items.values().map(|(place, _)| *place).collect(), items }
+        let mut recent = RecentItems::default();
+        for (id, place, newer) in peer.read_recent(list).unwrap_or_default() {
+            match (peer.log().place(id), item(peer, id), newer) {
+                (None, _, Some(newer)) => {
+                    recent.order.insert(place);
+                    recent.items.insert(id, (place, newer));
+                }
+                (Some(place), Some(logged), Some(newer)) => _ = recent.items.insert(id, (place, amend(logged, newer))),
+                (_, Some(TimelineItem::Message(logged)), None) if logged.retracted => {}
+                (_, Some(_), None) => _ = recent.hidden.insert(id),
+                _ => {}
+            }
+        }
+        recent
     }
+}
+
+/// Takes only an edit or a retraction from the newer item, which lacks the rest of the log.
+fn amend(mut logged: TimelineItem, newer: TimelineItem) -> TimelineItem {
+    match (&mut logged, newer) {
+        (TimelineItem::Message(old), TimelineItem::Message(new)) if new.retracted => {
+            *old = MessageView { gap_before: old.gap_before, ..new }
+        }
+        (TimelineItem::Message(old), TimelineItem::Message(new)) if new.marks.edited => {
+            (old.text, old.marks.edited) = (new.text, true)
+        }
+        (TimelineItem::Offer(old), TimelineItem::Offer(new)) if new.offer.marks.edited => {
+            (old.offer.marks.caption, old.offer.marks.edited) = (new.offer.marks.caption, true)
+        }
+        _ => {}
+    }
+    logged
 }
 
 #[derive(Clone, Copy)]
@@ -91,7 +121,7 @@ impl<'a> Timeline<'a> {
         let is_by_author = author_filter(self.peer, search.from.as_deref());
         let matches = |id: &EntryId| {
             let text = || match self.recent_item(*id) {
-                Some(TimelineItem::Message(message)) if !message.retracted => Some(fold(&message.text)),
+                Some(TimelineItem::Message(message)) => (!message.retracted).then(|| fold(&message.text)),
                 _ => self.peer.message(*id).map(|message| fold(&message.text.text)),
             };
             is_by_author(id.device) && text().is_some_and(|text| words.iter().all(|word| text.contains(word)))
@@ -180,6 +210,7 @@ impl<'a> Timeline<'a> {
         let log = self.peer.log();
         match self.recent_item(id) {
             Some(TimelineItem::Message(message)) => Some(message.clone()),
+            _ if self.recent.hidden.contains(&id) => None,
             _ if log.kind(id) != Some(Kind::Text) && log.whisper_info(id).is_none() => None,
             _ => view::message_by_id(self.peer, id, self.now_ms),
         }
@@ -189,7 +220,11 @@ impl<'a> Timeline<'a> {
         if let Some(TimelineItem::Offer(past)) = self.recent_item(id) {
             return Some(past.clone());
         }
-        let offer = self.peer.log().offer(id).filter(|_| offer_versions::is_shown(self.peer, id))?;
+        let offer = self
+            .peer
+            .log()
+            .offer(id)
+            .filter(|_| !self.recent.hidden.contains(&id) && offer_versions::is_shown(self.peer, id))?;
         Some(offer_versions::past_offer(self.peer, id, offer, self.now_ms))
     }
 

@@ -310,6 +310,8 @@ pub fn find_offer<'a>(peer: &'a Peer, beginning: &str) -> Result<(EntryId, &'a F
             let mut text = format!("no offer has an id that begins with {beginning:?}");
             if open_offers(peer).iter().any(|(_, it)| it.name == beginning) {
                 text += &format!(". For the offer of that name, write {beginning}/");
+            } else if peer.log().ahead_of_chains().next().is_some() {
+                text += ". The newest offers can be fetched once the earlier messages have arrived";
             }
             Err(ApiError::new(ErrorCode::NotFound, text))
         }
@@ -335,15 +337,16 @@ mod tests {
     use rockpool_proto::PoolId;
 
     use super::*;
+    use crate::pool::timeline::{RecentItems, Timeline};
 
     /// Records of the message log, in order.
     #[derive(Debug)]
-    struct Records(Vec<(Vec<u8>, Vec<u8>)>);
+    struct Records(Vec<(Table, Vec<u8>, Vec<u8>)>);
 
     impl View for Records {
         fn scan(&self, table: Table, from: &[u8], take: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
-            for (key, value) in &self.0 {
-                if table == Table::Entries && key.as_slice() >= from && !take(key, value) {
+            for (of, key, value) in &self.0 {
+                if table == *of && key.as_slice() >= from && !take(key, value) {
                     return;
                 }
             }
@@ -353,14 +356,39 @@ mod tests {
     fn peer_with_entries(entries: &[StoredEntry]) -> Peer {
         let record = |entry: &StoredEntry| {
             let key = [entry.id.device.as_bytes().as_slice(), &entry.id.counter.to_be_bytes()].concat();
+            if entry.id.counter > entries.len() as u64 {
+                return (Table::Bodies, [b"recent entries//", &key[..]].concat(), entry.to_wire().encode_to_vec());
+            }
             // The record's first byte says whether the body is inline or dropped.
             let place = if entry.is_dropped() { 2 } else { 0 };
-            (key, [vec![place], entry.to_wire().encode_to_vec()].concat())
+            (Table::Entries, key, [vec![place], entry.to_wire().encode_to_vec()].concat())
         };
         let view = Arc::new(Records(entries.iter().map(record).collect()));
         let keys = DeviceKeys::from_secret(&[2; 32]);
         let config = Config { pool: PoolId([1; 16]), keys, seed: Seed::new([3; 32]), secrets: None };
         Peer::new(Now { time: Time(0), wall_ms: 9 }, config, RestoredState { view, ..RestoredState::default() })
+    }
+
+    #[test]
+    fn entries_ahead_of_their_chain_are_listed_and_searched_and_amend_earlier_ones() {
+        let (author, mut previous) = (DeviceKeys::from_secret(&[1; 32]), None);
+        let id = |counter| EntryId { device: author.device_id(), counter };
+        let edit = Body::Edit(rockpool_peer_core::Edit { target: id(2), text: "fixed".into() });
+        let [oops, typo, newest] = ["oops", "typo", "newest"].map(|text| Body::Text(text.into()));
+        let entries =
+            [(1, oops), (2, typo), (50, Body::Retract(id(1))), (51, edit), (52, newest)].map(|(counter, body)| {
+                let header = Header { previous, time: HybridTime { ms: counter, counter: 0 }, ..Header::default() };
+                let entry = StoredEntry::write(&author, PoolId([1; 16]), counter, header, body);
+                previous = Some(entry.hash());
+                entry
+            });
+        let mut peer = peer_with_entries(&entries);
+        let timeline = Timeline { recent: &RecentItems::read(&mut peer, 99), peer: &peer, now_ms: 99 };
+        let shown = Vec::from_iter(timeline.messages_before(None).unwrap());
+        let marks = Vec::from_iter(shown.iter().map(|it| (&it.text[..], it.gap_before, it.retracted)));
+        assert_eq!(marks, [("newest", true, false), ("fixed", false, false), ("", false, true)]);
+        let found = timeline.search(&Default::default()).unwrap();
+        assert!(matches!(found, crate::api::Reply::Found { messages, .. } if messages == shown[..2]));
     }
 
     #[test]
@@ -374,7 +402,7 @@ mod tests {
         let retract = write(2, Some(said.hash()), Body::Retract(said.id));
         let shown = |entries: &[StoredEntry]| {
             let (peer, recent) = (&peer_with_entries(entries), &Default::default());
-            Vec::from_iter(crate::pool::timeline::Timeline { peer, recent, now_ms: 9 }.messages_before(None).unwrap())
+            Vec::from_iter(Timeline { peer, recent, now_ms: 9 }.messages_before(None).unwrap())
         };
         assert!(shown(std::slice::from_ref(&said)).is_empty());
         assert!(matches!(shown(&[said, retract]).as_slice(), [message] if message.retracted));

@@ -30,7 +30,7 @@ impl Play<'_> {
             && self.model.offers().all(|(other, _, it)| other == number || it.tree != files.tree);
         (is_intact
             && !holder.was_rolled_back
-            && !holder.expired_offers.contains(&offer.id)
+            && !holder.expired_offers.contains(&number)
             && !self.model.is_out(post.device))
         .then(|| (post.device, files.tree.clone()))
     }
@@ -166,10 +166,8 @@ impl Play<'_> {
         let mut contents = BTreeSet::from_iter(tree.values().copied().filter(|_| is_held));
         for device in Vec::from_iter(self.sights.keys().copied()) {
             let (holder, out) = (&self.model.devices[device], disk::read(&self.folder(device).join("out"), ""));
-            if holder.id == offer.from.device_id
-                && !holder.was_rolled_back
-                && !holder.expired_offers.contains(&offer.id)
-            {
+            let has_expired = self.model.posts_of(offer).iter().all(|it| holder.expired_offers.contains(it));
+            if holder.id == offer.from.device_id && !holder.was_rolled_back && !has_expired {
                 contents.extend(tree.iter().filter(|(path, it)| out.get(*path) == Some(it)).map(|(_, it)| *it));
             }
             let has_all = |it: &ListedDownload| {

@@ -139,6 +139,12 @@ impl Replication {
     /// no internal gaps, so a device's missing entries sort after its last local entry.
     pub(super) fn has_gap_before(&self, directory: &Directory, log: &MessageLog, entry: EntryId) -> bool {
         let lacks_entries = |device| self.missing_of(log, device) > 0;
+        if log.is_excerpt {
+            let mut earlier = (1..entry.counter).rev().map(|counter| EntryId { counter, ..entry });
+            let previous =
+                earlier.find(|id| matches!(log.kind(*id), None | Some(Kind::Text)) || log.whisper_info(*id).is_some());
+            return previous.is_some_and(|id| log.kind(id).is_none());
+        }
         let mut before = log.before(log.place(entry));
         for id in before.by_ref().take(GAP_SEARCH_MAX) {
             if id.counter == log.chain_length(id.device) && lacks_entries(id.device) {
@@ -149,8 +155,7 @@ impl Replication {
             }
         }
         let mut devices = directory.members().flat_map(|member| &member.devices).map(|device| device.key.device_id());
-        before.next().is_none()
-            && (log.is_excerpt || devices.any(|device| log.chain_length(device) == 0 && lacks_entries(device)))
+        before.next().is_none() && devices.any(|device| log.chain_length(device) == 0 && lacks_entries(device))
     }
 
     // ---- Links, members and timers -----------------------------------------------------------------------------------
