@@ -1,11 +1,11 @@
 //! Device linking: exchanges the messages of [`rockpool_seal::link`] through a mailbox on the cluster.
 //!
-//! The new device sends its id and name; the existing device returns the account's id and secret.
+//! The new device sends its id and name; the existing device returns the account's id and secret, and the main settings.
 
 use std::time::Duration;
 
 use n0_future::time::Instant;
-use rockpool_proto::limits::DEVICE_LINK_SECONDS;
+use rockpool_proto::limits::{DEVICE_LINK_MESSAGE_BYTES_MAX, DEVICE_LINK_SECONDS};
 use rockpool_proto::meta::v1::links_client::LinksClient;
 use rockpool_proto::meta::v1::{FinishLinkRequest, LinkState, LinkStep};
 use rockpool_proto::{AccountId, DeviceId};
@@ -24,6 +24,8 @@ const POLL_INTERVAL_INITIAL: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// How long the existing device waits for the new one, whose reply needs no user input.
 const NEW_DEVICE_REPLY_TIMEOUT: Duration = Duration::from_secs(30);
+/// What the credentials and the encryption leave of the last message.
+const SETTINGS_BYTES: usize = DEVICE_LINK_MESSAGE_BYTES_MAX - 96;
 
 #[derive(Clone, Copy)]
 enum Step {
@@ -82,11 +84,11 @@ impl Cluster {
         };
         unused.mailbox.cancel().await;
         let introduction = [&device_id_of(&device.signing_key).0, device.name.as_bytes()].concat();
-        let (newcomer, reveal) = newcomer.reveal(&answered?.message, &introduction)?;
+        let (newcomer, reveal) = newcomer.reveal_taking_settings(&answered?.message, &introduction)?;
         let granted = mailbox.wait_for_next_step(&mailbox.send_step(Step::Reveal, &reveal).await?, deadline).await?;
         let credentials = newcomer.accept(&granted.message)?;
         let (account, secret) = credentials.split_first_chunk().ok_or(LinkBroken)?;
-        let secret = secret.try_into().map_err(|_| LinkBroken)?;
+        let (secret, settings) = secret.split_first_chunk().ok_or(LinkBroken)?;
 
         let request = &FinishLinkRequest {
             link: Some(mailbox.base_request()),
@@ -98,6 +100,7 @@ impl Cluster {
             return Err(LinkBroken.into());
         }
         self.home().save_account_secret(AccountId(*account), secret)?;
+        self.home().merge_packed_settings(settings)?;
         self.then_renew_ticket(self.store_login(login)).await
     }
 
@@ -120,7 +123,10 @@ impl Cluster {
             let (device, name) = introduction.split_first_chunk().ok_or(LinkBroken)?;
             let (device, name) = (DeviceId(*device), String::from_utf8_lossy(name).into_owned());
             approve(name.clone()).await?;
-            let credentials = Zeroizing::new([&account.id().0[..], account.secret()].concat());
+            // A damaged file of settings must not keep the user from moving to another device.
+            let settings = self.home().pack_settings(SETTINGS_BYTES).ok().filter(|_| sponsor.may_add_settings());
+            let credentials =
+                Zeroizing::new([&account.id().0[..], account.secret(), &settings.unwrap_or_default()].concat());
             mailbox.send_step(Step::Grant(device), &sponsor.grant(&credentials)).await.map(|_| (device, name))
         };
         let granted = granted.await;

@@ -78,6 +78,29 @@ impl Home {
         self.write_versioned(FILE_NAME, changes).map(|()| true)
     }
 
+    /// Encodes the privacy settings and as many blocks and mutes as fit, newest first. Padding hides whether there are any.
+    pub(crate) fn pack_settings(&self, bytes: usize) -> Result<Vec<u8>, ApiError> {
+        let mut settings = Vec::from_iter(self.shared_settings()?.into_iter().filter(|(_, it)| !it.value.is_empty()));
+        settings
+            .sort_by_key(|(name, it)| (name.contains('/'), name.starts_with("muted"), std::cmp::Reverse(it.version)));
+        let mut packed = Vec::new();
+        for (name, Setting { version, value }) in settings {
+            let item = serde_json::json!([name, version, value]).to_string();
+            if packed.len() + item.len() <= bytes {
+                packed.extend(item.bytes());
+            }
+        }
+        packed.resize(bytes, b' ');
+        Ok(packed)
+    }
+
+    pub(crate) fn merge_packed_settings(&self, packed: &[u8]) -> Result<(), ApiError> {
+        let items =
+            serde_json::Deserializer::from_slice(packed).into_iter::<(String, u64, String)>().map_while(Result::ok);
+        self.merge_shared_settings(&items.map(|(name, version, value)| (name, Setting { version, value })).collect())
+            .map(drop)
+    }
+
     fn changes(&self) -> Changes {
         self.read_versioned(FILE_NAME).unwrap_or_default()
     }

@@ -30,6 +30,8 @@ const CPACE_CHANNEL_ID: &[u8] = b"\x11rockpool newcomer\x10rockpool sponsor";
 /// also its associated data.
 const INTRODUCTION_NONCE: [u8; NONCE_BYTES] = [1; NONCE_BYTES];
 const GRANT_NONCE: [u8; NONCE_BYTES] = [2; NONCE_BYTES];
+/// The nonce of an introduction that asks for settings. Earlier releases accept any nonce, but no further field.
+const SETTINGS_NONCE: [u8; NONCE_BYTES] = [3; NONCE_BYTES];
 
 /// The key exchange protocol for linking a device. Each protocol has its own mailbox for a link code, which is how two
 /// devices find a protocol that both support.
@@ -114,12 +116,31 @@ impl Newcomer {
     /// Derives the session key from the existing device's public share, and returns the third message, which holds the
     /// new device's encrypted introduction.
     pub fn reveal(self, answer: &[u8], introduction: &[u8]) -> Result<(IntroducedNewcomer, Vec<u8>), LinkBroken> {
+        self.introduce(INTRODUCTION_NONCE, answer, introduction)
+    }
+
+    /// Like [`Newcomer::reveal`], and says that settings may follow the secret.
+    #[doc(hidden)]
+    pub fn reveal_taking_settings(
+        self,
+        answer: &[u8],
+        introduction: &[u8],
+    ) -> Result<(IntroducedNewcomer, Vec<u8>), LinkBroken> {
+        self.introduce(SETTINGS_NONCE, answer, introduction)
+    }
+
+    fn introduce(
+        self,
+        nonce: [u8; NONCE_BYTES],
+        answer: &[u8],
+        introduction: &[u8],
+    ) -> Result<(IntroducedNewcomer, Vec<u8>), LinkBroken> {
         let (key, mut message) = match self.0 {
             Exchange::Cpace(party) => (cpace_key(party, Role::Initiator, answer), Vec::new()),
             Exchange::Legacy(party) => (party.derive_new_device_key(answer), party.share.to_vec()),
         };
         let key = key.ok_or(LinkBroken)?;
-        message.extend(key.seal(INTRODUCTION_NONCE, &INTRODUCTION_NONCE, introduction));
+        message.extend(key.seal(nonce, &INTRODUCTION_NONCE, introduction));
         Ok((IntroducedNewcomer(key), message))
     }
 }
@@ -157,17 +178,25 @@ impl Sponsor {
         };
         let (key, encrypted) = derived.ok_or(LinkBroken)?;
         let introduction = key.open(&INTRODUCTION_NONCE, encrypted).ok_or(LinkBroken)?;
-        Ok((ConfirmedSponsor(key), introduction))
+        Ok((ConfirmedSponsor { key, may_add_settings: encrypted.starts_with(&SETTINGS_NONCE) }, introduction))
     }
 }
 
 /// The device that is already logged in, after the new device has proved that it knows the link code.
-pub struct ConfirmedSponsor(Key);
+pub struct ConfirmedSponsor {
+    key: Key,
+    may_add_settings: bool,
+}
 
 impl ConfirmedSponsor {
+    #[doc(hidden)]
+    pub fn may_add_settings(&self) -> bool {
+        self.may_add_settings
+    }
+
     /// Returns the last message: `secret`, encrypted for the new device.
     pub fn grant(self, secret: &[u8]) -> Vec<u8> {
-        self.0.seal(GRANT_NONCE, &GRANT_NONCE, secret)
+        self.key.seal(GRANT_NONCE, &GRANT_NONCE, secret)
     }
 }
 
@@ -192,6 +221,7 @@ mod tests {
         let (newcomer, third) = newcomer.reveal(&relay(1, answer.into()), b"phone")?;
         let (sponsor, introduction) = sponsor.check(&first, &relay(2, third))?;
         assert_eq!(introduction, b"phone");
+        assert!(!sponsor.may_add_settings());
         Ok(newcomer.accept(&relay(3, sponsor.grant(b"secret")))?.to_vec())
     }
 
@@ -237,7 +267,12 @@ mod tests {
                 Exchange::Cpace(party) => cpace_key(party, Role::Responder, &first).unwrap(),
                 Exchange::Legacy(party) => party.derive_sponsor_key(&first, &third).unwrap().0,
             };
-            assert_eq!(newcomer.accept(&ConfirmedSponsor(key).grant(b"the attacker's key")).is_ok(), guess == 7);
+            assert_eq!(
+                newcomer
+                    .accept(&ConfirmedSponsor { key, may_add_settings: false }.grant(b"the attacker's key"))
+                    .is_ok(),
+                guess == 7
+            );
         }
     }
 

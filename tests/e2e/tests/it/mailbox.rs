@@ -264,6 +264,18 @@ fn leaving_tells_of_the_unread_messages_that_it_fetches() -> Result<()> {
 }
 
 #[test]
+fn linked_device_has_the_privacy_settings_and_blocks_before_it_meets_another() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let ann = &fixture.people[0];
+    fixture.visit(ann, &[], &[&["say", "hello"], &["block", "bob"], &["privacy", "--read-marks", "off"]])?;
+    let phone = Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?;
+    phone.link(ann)?;
+    assert_eq!(phone.must(&["privacy"])?, ann.must(&["privacy"])?);
+    assert!(fixture.visit(&phone, &[], &[&["block"]])?[0].to_string().contains("bob"));
+    Ok(())
+}
+
+#[test]
 fn refusals_name_a_suspension_or_deletion_and_advise_no_login() -> Result<()> {
     let fixture = Fixture::new("off", &[])?;
     let [ann, bob, _] = &fixture.people;
