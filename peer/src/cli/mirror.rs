@@ -123,7 +123,7 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         let (used, limit) = (print::format_bytes(mirror.used_bytes), print::format_bytes(limit));
         say!("offers  {} kept, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);
         if mirror.lacking > 0 {
-            say!("lacks   {}: no room, no device to fetch from, or your own download is unfinished", mirror.lacking);
+            say!("lacks   {}: no room, no device to fetch from, or a download has stopped", mirror.lacking);
         }
     });
     Ok(())

@@ -216,9 +216,14 @@ impl Mirror {
         });
 
         let fetching = records.iter().filter(|(root, _)| !is_complete(*root)).count();
+        let has_failed = |(root, it): &&(Root, &DownloadRecord)| {
+            it.failure.is_some() && !finished.contains(root) && !restarts.contains(root)
+        };
+        let failed = records.iter().filter(has_failed).count();
+        self.usage.lacking += failed as u64;
         self.usage.used_bytes = used_bytes(&held, &self.shared);
         (self.usage.offers, self.usage.fetching) =
-            ((held.len() - fetching) as u64, (fetching - self.unrepaired.len()) as u64);
+            ((held.len() - fetching) as u64, (fetching - failed - self.unrepaired.len()) as u64);
         let get = |root: Root| {
             let &(id, offer) = by_root.get(&root)?;
             let destination = Destination { folder: self.folder_of(root), ..Destination::default() };
