@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_proto::DeviceId;
 
-use super::MessageLog;
+use super::{MessageLog, RetentionScope};
 use crate::common::record::{Record, Table, View};
 use crate::entry::{EntryId, EntryRange};
 
@@ -50,6 +50,15 @@ impl OldOffers {
 }
 
 impl MessageLog {
+    /// Returns those that their authors were not asked for. Under this device's own rule, others would send expired ones for ever.
+    pub(crate) fn old_offers_to_request(&self) -> impl DoubleEndedIterator<Item = EntryId> {
+        let authors =
+            self.chains.keys().filter(|it| **it != self.me && !self.sweeps.contains_key(&RetentionScope::Device));
+        authors.flat_map(|&device| {
+            self.old_offers.unanswered(device, device, 0).map(move |counter| EntryId { device, counter })
+        })
+    }
+
     /// Records that a neighbour has sent what it has of an entry.
     pub(crate) fn record_answer(&mut self, neighbour: DeviceId, id: EntryId) {
         if self.old_offers.unanswered(neighbour, id.device, 0).next() == Some(id.counter) {

@@ -2,15 +2,12 @@
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use clap::Args;
 use rockpool_device::operations::account as operations;
-use rockpool_proto::PoolId;
 
 use super::{device_json, find_device};
 use crate::api::{ApiError, ErrorCode};
-use crate::cli::stored_pools::Snapshot;
 use crate::cli::stranded::{self, Departure, Stranded};
 use crate::cli::{Context, confirm, paths, print, secret};
 use crate::client::Cluster;
@@ -37,8 +34,6 @@ pub(in crate::cli) struct RevokeArgs {
     yes: bool,
 }
 
-/// Revoking is urgent, and the process that has the store open may be suspended.
-const HISTORY_WAIT: Duration = Duration::from_secs(5);
 const OWN_DEVICE_QUESTION: &str = "That is the device you are on. It will erase its keys and can never log in again; \
 without another device or your recovery key, your pools are lost. Revoke it?";
 
@@ -61,16 +56,11 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
     let is_older = devices
         .iter()
         .any(|it| hex::encode(&it.device_id) == session.device_id && it.created_at_us > device.created_at_us);
-    if (is_older && device.revoked_at_us == 0)
-        && !context.json
-        && let Ok(Ok(pools)) =
-            tokio::time::timeout(HISTORY_WAIT, Box::pin(pools_without_history(context, cluster))).await
-        && !pools.is_empty()
-    {
+    // Only the other device knows what it has not handed over.
+    if is_older && device.revoked_at_us == 0 && !context.json {
         note!(
-            "Warning: this device has no messages of {} yet, and {} may have the only copies and keys. \
-             If you still have it, first open each pool on both",
-            print::sanitize_line(&pools.join(", ")),
+            "Warning: {} may have messages, files and keys that this device lacks. If you still have it, first open each \
+             pool on both until they show the same",
             print::sanitize_line(&device.name)
         );
         confirm::confirm(context, "Revoke it now?", !may_ask)?;
@@ -98,15 +88,6 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
         (false, false) => {}
     });
     Ok(())
-}
-
-async fn pools_without_history(context: &Context, cluster: &Cluster) -> Result<Vec<String>, ApiError> {
-    let (pools, snapshot) = (cluster.pools().await?, Snapshot::take(&context.home, None).await?);
-    let is_empty = |id: &[u8]| {
-        PoolId::try_from(id)
-            .is_ok_and(|id| snapshot.load(id).is_ok_and(|it| it.message_count() + it.offer_count() == 0))
-    };
-    Ok(pools.into_iter().filter(|it| is_empty(&it.pool_id)).map(|it| it.name).collect())
 }
 
 fn password_unchanged(error: ApiError) -> ApiError {

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use rockpool_e2e::{Device, files, wait_until};
@@ -242,8 +243,27 @@ fn files_that_wait_for_a_revoked_device_reach_its_replacement() -> Result<()> {
     assert!(revoked.status.success());
     let _open = [ann.open(POOL)?, phone.open(POOL)?];
     assert_eq!(fs::read(fixture.fetch(&phone, "gift")?)?, bytes);
-    assert!(String::from_utf8(revoked.stderr)?.contains("no messages of reef yet"));
+    assert!(String::from_utf8(revoked.stderr)?.contains("that this device lacks"));
     fixture.wait_for_rows(HELD, 0)
+}
+
+#[test]
+fn followed_offer_that_the_mailbox_has_expired_comes_with_the_history() -> Result<()> {
+    let fixture = Fixture::with_files(&[])?;
+    let (_, [ann, bob, _]) = (fixture.file("diary", 10)?, &fixture.people);
+    // The request for history and its answer must each outlast a visit.
+    ann.must(&["pool", "settings", POOL, "--keep", "20s", "--yes"])?;
+    fixture.visit(bob, &[], &[])?;
+    fixture.alone(ann, || ann.must(&["send", "--follow", arg(&fixture.path("diary"))]))?;
+    std::thread::sleep(Duration::from_secs(21));
+    let visit = |device: &Device| {
+        let list = || {
+            std::thread::sleep(Duration::from_secs(1));
+            device.must(&["offers"])
+        };
+        fixture.alone(device, list).ok()?.get(0).map(drop)
+    };
+    wait_until("the offer", DEADLINE, || visit(ann).and(visit(bob)))
 }
 
 #[test]

@@ -40,7 +40,8 @@ pub(super) fn gaps(ctx: &MailboxContext<'_>, reported: &[EntryRef]) -> Vec<Histo
             _ => possible.push(gap),
         }
     }
-    for id in ctx.log.missing_bodies().rev().filter(|id| ctx.log.kind(*id).is_some_and(|kind| !kind.is_board())) {
+    let missing = ctx.log.missing_bodies().rev().filter(|id| ctx.log.kind(*id).is_some_and(|kind| !kind.is_board()));
+    for id in missing.chain(ctx.log.old_offers_to_request().rev()) {
         let is_next = |gap: &&mut HistoryGap| gap.device_id == id.device.0[..] && gap.first == id.counter + 1;
         if let Some(gap) = bodies.last_mut().filter(is_next).filter(|gap| gap.last - id.counter < BODIES_PER_GAP_MAX) {
             gap.first = id.counter;
