@@ -5,9 +5,9 @@
 //!   cid downloads from ann            a direct link for the duration of the download
 //! ```
 //!
-//! Downloads and forks request links beyond the overlay's. A link that is no longer needed is closed by the side that offered it,
-//! after a delay that lets its replacements come up first. But a device never has more than eight links besides those
-//! of downloads: at the limit, the oldest spare link is closed at once.
+//! Downloads, forks and a person's own devices need links beyond the overlay's. A link that is no longer needed is closed by the
+//! side that offered it, after a delay that lets its replacements come up first. But a device never has more than eight links
+//! besides those of downloads: at the limit, the oldest spare link is closed at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,6 +68,9 @@ pub(crate) struct Topology {
     download_targets: BTreeSet<DeviceId>,
     /// The devices that need a direct link to see our branch of their chain.
     forked_authors: BTreeSet<DeviceId>,
+    /// The account's present devices before and after this one by id, unless they are neighbours. Read positions pass along
+    /// this line, where no other member sees them.
+    own_devices: BTreeSet<DeviceId>,
     /// When to close unneeded links.
     spare_until: Option<Time>,
 }
@@ -133,12 +136,12 @@ impl Topology {
 
     /// Closes the spare links beyond the limit, and starts the timer for the others.
     pub(super) fn trim_spare_links(&mut self, ctx: TopologyContext<'_>) {
-        let Topology { neighbours, spares, served, download_targets, forked_authors, .. } = self;
+        let Topology { neighbours, spares, served, download_targets, forked_authors, own_devices, .. } = self;
         served.retain(|_, until| *until > ctx.now.time);
         let mut spare = ctx.negotiation.open_devices();
         spare.retain(|it| !neighbours.contains(it) && !download_targets.contains(it) && !served.contains_key(it));
-        spare.retain(|it| !forked_authors.contains(it));
-        for device in spares.trim(neighbours.len(), spare) {
+        spare.retain(|it| !forked_authors.contains(it) && !own_devices.contains(it));
+        for device in spares.trim(neighbours.len() + own_devices.len(), spare) {
             ctx.negotiation.drop_device(device);
         }
         let until = self.spare_until.unwrap_or(ctx.now.time.after(SPARE_LINK_TTL));
@@ -167,7 +170,13 @@ impl Topology {
             role: if membership.me() > device { Role::Offers } else { Role::Answers },
         }));
         self.neighbours = wanted.iter().map(|link| link.device).collect();
-        let direct = &self.download_targets | &self.forked_authors;
+        let own = roster.nodes().map(|node| node.device).filter(|_| self.overlay.is_multi_hop());
+        let own = BTreeSet::from_iter(own.filter(|it| membership.is_own_account(*it) && !membership.is_excluded(*it)));
+        let (previous, next) = (own.range(..membership.me()).next_back(), own.iter().find(|it| **it > membership.me()));
+        self.own_devices =
+            previous.into_iter().chain(next).filter(|it| !self.neighbours.contains(it)).copied().collect();
+        let mut direct = &self.download_targets | &self.forked_authors;
+        direct.extend(next);
         for node in direct.difference(&self.neighbours).filter_map(|device| roster.node(*device)) {
             // The other side does not know that we want a link, so we make the offer.
             wanted.push(WantedLink { device: node.device, presence_epoch: node.presence_epoch, role: Role::Offers });

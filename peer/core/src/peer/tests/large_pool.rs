@@ -69,6 +69,23 @@ fn device_rejoining_large_pool_catches_up_without_missed_message_warning() {
 }
 
 #[test]
+fn read_position_reaches_own_devices_that_are_no_neighbours() {
+    let mut world = World::new(4, &Vec::from_iter((0..21).map(|node| 1 + node % 7)));
+    for node in 0..21 {
+        world.start(node);
+        world.run_for(100_000);
+    }
+    run_until_links_stable(&mut world);
+    let id = super::conversation::run_command(&mut world, 0, Command::Say("hello".into())).unwrap();
+    (7..14).for_each(|node| _ = world.submit_command(node, Command::MarkRead(id)));
+    world.run_for(1_000_000);
+    for peer in (0..21).map(|node| world.peer(node)) {
+        assert_eq!(peer.read_position(None).map(|place| place.id), Some(id));
+        assert!(peer.linked().count() <= 8);
+    }
+}
+
+#[test]
 fn download_uses_temporary_direct_link_to_seeder() {
     let mut world = large_pool(3, 16);
     let offer = world.offer_files(0, Source::new(&[("a", vec![7; 300_000])]));
