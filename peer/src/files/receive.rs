@@ -24,6 +24,7 @@
 
 mod delete;
 mod durability;
+mod finished;
 mod folders;
 mod groups;
 mod link;
@@ -34,7 +35,7 @@ mod replace;
 mod reuse;
 mod write_behind;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
@@ -52,6 +53,7 @@ use rockpool_peer_core::{
     FileName, Item, ItemKind, Manifest, Outboard, Root, StoreFailure, StorePiece, StoreRange, verify_piece,
 };
 
+use self::finished::Finished;
 use self::groups::write_groups;
 use self::rename::rename_no_replace;
 use self::write_behind::WriteBehind;
@@ -108,8 +110,7 @@ struct State {
     expected: Vec<u32>,
     /// The received chunk group hashes of multi-group files, retained for seeding.
     hashes: HashMap<u32, Vec<u8>>,
-    /// Finished items and their final paths.
-    finished: BTreeMap<u32, PathBuf>,
+    finished: Finished,
     /// Folders with entries created or renamed since their last sync, including their ancestors.
     folders: BTreeSet<Vec<FileName>>,
     /// Folders that this download created, and whose modes it therefore sets.
@@ -393,8 +394,7 @@ impl Download {
 
     /// Returns a complete download's files for seeding, or `None` if one is missing or has the wrong size.
     pub fn sources(&self) -> Option<Vec<Option<SourceFile>>> {
-        let mut state = self.state.lock();
-        let mut hashes = std::mem::take(&mut state.hashes);
+        let mut hashes = std::mem::take(&mut self.state.lock().hashes);
         let mut files = Vec::with_capacity(self.manifest.items().len());
         for (position, item) in self.manifest.items().iter().enumerate() {
             let position = u32::try_from(position).expect("manifests bound their items");
@@ -402,7 +402,8 @@ impl Download {
                 files.push(None);
                 continue;
             };
-            let path = self.root_path.join(state.finished.get(&position)?);
+            // The copy has no spare capacity.
+            let path = self.root_path.join(self.finished_path(position)?).as_path().to_owned();
             let stamp = FileStamp::of(&std::fs::symlink_metadata(&path).ok()?);
             if stamp.size_bytes != size_bytes {
                 return None;
@@ -422,24 +423,23 @@ impl Download {
         if self.destination.folder.is_some() {
             return vec![PathBuf::from(self.root_path.to_string_lossy().into_owned())];
         }
-        let state = self.state.lock();
-        let tops: BTreeSet<PathBuf> = state
-            .finished
-            .values()
-            .filter_map(|path| path.components().next())
-            .map(|top| self.display_path(Path::new(&top)))
-            .collect();
+        let mut tops = BTreeSet::new();
+        for (_, path) in self.finished_paths() {
+            tops.extend(path.iter().next().map(|top| self.display_path(Path::new(top))));
+        }
         tops.into_iter().take(PATHS_SHOWN_MAX).collect()
     }
 
     /// Returns the renamed items: the local path, the offered path for display, and the reason.
     pub fn renamed(&self) -> Vec<(PathBuf, String, RenameReason)> {
-        let state = self.state.lock();
         let changed = self.layout.renamed_paths().map(|(path, why)| (self.layout.local_path(path), path, why));
-        let taken = state.finished.iter().filter_map(|(position, stored)| {
-            let item = self.manifest.items().get(*position as usize)?;
-            (self.layout.local_path(&item.path) != *stored)
-                .then(|| (stored.clone(), item.path.as_slice(), RenameReason::Taken))
+        let taken = self.finished_paths().filter_map(|(position, stored)| {
+            let item = self.manifest.items().get(position as usize)?;
+            (self.layout.local_path(&item.path) != stored).then_some((
+                stored,
+                item.path.as_slice(),
+                RenameReason::Taken,
+            ))
         });
         let renamed = changed.chain(taken).take(PATHS_SHOWN_MAX);
         renamed.map(|(stored, path, why)| (self.display_path(&stored), manifest::format_path(path), why)).collect()
@@ -452,29 +452,6 @@ impl Download {
 
     fn is_wanted(&self, position: u32) -> bool {
         !self.skipped.contains(&position) && !self.is_finished(position)
-    }
-
-    fn is_finished(&self, position: u32) -> bool {
-        self.state.lock().finished.contains_key(&position)
-    }
-
-    fn set_finished(&self, position: u32, item: &Item, name: &OsStr, hashes: Option<Outboard>) {
-        let folder = item.path[..item.path.len() - 1].to_vec();
-        let path = self.layout.local_path(&folder).join(name);
-        let mut state = self.state.lock();
-        state.open.remove(&position);
-        state.unsynced.remove(&position);
-        state.begun.remove(&position);
-        state.finished.insert(position, path);
-        // Ancestors need syncing too, since a new folder is an entry in its parent.
-        for depth in (0..=folder.len()).rev() {
-            if !state.folders.insert(folder[..depth].to_vec()) {
-                break;
-            }
-        }
-        if let Some(outboard) = hashes {
-            state.hashes.insert(position, outboard.group_hashes().to_vec());
-        }
     }
 
     fn partial_file_name(&self, position: u32) -> String {

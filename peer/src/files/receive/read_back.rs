@@ -19,8 +19,7 @@ impl Download {
         let parent = parent.ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
         let file = open_without_following(&parent, self.partial_file_name(position).as_ref()).or_else(|_| {
             // The final name is recorded just after the rename, so until then the usual name is tried.
-            let recorded =
-                self.state.lock().finished.get(&position).and_then(|path| path.file_name().map(OsString::from));
+            let recorded = self.finished_path(position).and_then(|path| path.file_name().map(OsString::from));
             open_without_following(&parent, recorded.as_deref().unwrap_or(self.layout.local_name(&item.path)))
         });
         file.and_then(|file| file.read_exact_at(buffer, offset)).map_err(failed)

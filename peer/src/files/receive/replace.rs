@@ -36,7 +36,7 @@ impl Download {
         }
         let position_of = |item: &Item| self.manifest.items().binary_search_by(|it| it.path.cmp(&item.path)).ok();
         // Compare inodes as well as paths, since names that differ in the offer may be one name on this file system.
-        let in_use: BTreeSet<PathBuf> = self.state.lock().finished.values().cloned().collect();
+        let in_use: BTreeSet<PathBuf> = self.finished_paths().map(|(_, path)| path).collect();
         let inodes = BTreeSet::from_iter(in_use.iter().filter_map(|path| file_number(&self.root, path).ok()));
         let mut spellings = Spellings::new(&self.root, &in_use);
         for (old_position, old_item) in indexed_files(&old.manifest) {
@@ -50,7 +50,7 @@ impl Download {
                 continue;
             };
             let folder = old.layout.local_path(&old_item.path[..old_item.path.len() - 1]);
-            let finished = position.and_then(|position| self.state.lock().finished.get(&position).cloned());
+            let finished = position.and_then(|position| self.finished_path(position));
             let new_name = finished.as_deref().filter(|path| path.parent() == Some(&folder)).and_then(Path::file_name);
             let failed = |error| self.io_error(Some(old_item), error);
             let is_new_file = file_number(&parent, name.as_ref()).is_ok_and(|inode| inodes.contains(&inode));
@@ -82,11 +82,11 @@ impl Download {
         trash: &mut TrashBatch,
     ) -> Result<Vec<PathBuf>> {
         let in_use =
-            std::cell::LazyCell::new(|| BTreeSet::from_iter(self.state.lock().finished.values().map(|it| folded(it))));
+            std::cell::LazyCell::new(|| BTreeSet::from_iter(self.finished_paths().map(|(_, path)| folded(&path))));
         let mut replaced = Vec::new();
         for (position, item) in indexed_files(&self.manifest) {
             let proper = self.layout.local_path(&item.path);
-            let finished = self.state.lock().finished.get(&position).filter(|it| **it != proper).cloned();
+            let finished = self.finished_path(position).filter(|it| *it != proper);
             if let Some(new_name) = finished.as_deref().and_then(Path::file_name)
                 && let Some((size_bytes, root)) = left_at(&self.root_path.join(&proper))
                 && !in_use.contains(&folded(&proper))
@@ -108,7 +108,7 @@ impl Download {
 
     /// Puts each finished file in the place of whatever had taken its name. In a mirror's folder that is a damaged copy.
     pub(crate) fn replace_damaged_files(&self) -> Result<()> {
-        let finished = self.state.lock().finished.clone();
+        let finished = BTreeMap::from_iter(self.finished_paths());
         let in_use = BTreeSet::from_iter(finished.values());
         for (position, item) in indexed_files(&self.manifest) {
             let proper = self.layout.local_path(&item.path);
