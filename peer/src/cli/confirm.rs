@@ -19,6 +19,13 @@ pub(super) fn confirm(context: &Context, question: &str, yes: bool) -> Result<()
     }
 }
 
+/// Returns whether a person has typed this command. A script may have inherited their terminal, and must not stop at a
+/// question that an earlier release did not ask.
+pub(super) fn is_typed() -> bool {
+    std::io::stdin().is_terminal()
+        && (super::output_redirect::is_active() || !rockpool_os::process::is_part_of_script())
+}
+
 /// Asks about a recommended step, for which Enter means yes.
 pub(super) fn ask_default_yes(question: &str) -> bool {
     prompt_line(&format!("{question} [Y/n] ")).is_some_and(|answer| answer.trim().is_empty() || is_yes(&answer))

@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use tokio::time::{Instant, sleep};
 
-use super::confirm::confirm;
+use super::confirm::{confirm, is_typed};
 use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::signals::Signals;
@@ -255,7 +255,7 @@ pub(super) async fn confirm_leaving(context: &Context, yes: bool) -> Result<usiz
     }
     let count = undelivered_after_wait(&context.home).await;
     if warn_of_what_the_mailbox_lacks(&context.home).await && count == 0 {
-        confirm(context, "Close the pool anyway?", yes || context.json || !std::io::stdin().is_terminal())?;
+        confirm(context, "Close the pool anyway?", yes || context.json || !is_typed())?;
     }
     if count > 0 && !context.json {
         match !yes && std::io::stdin().is_terminal() {

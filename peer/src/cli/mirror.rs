@@ -1,6 +1,5 @@
 //! The `mirror` command: makes this device an always-on member that serves a pool's files.
 
-use std::io::IsTerminal;
 use std::num::NonZeroU64;
 
 use clap::Args;
@@ -81,7 +80,7 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         Err(error) => return Err(error.clone()),
     };
     let name = print::sanitize_line(&name);
-    if args.off && !args.yes && !context.json && std::io::stdin().is_terminal() {
+    if args.off && !args.yes && !context.json && super::confirm::is_typed() {
         confirm_last_copies(context, &id.to_string()).await?;
     }
     let change = if args.off { Some(0) } else { args.disk };

@@ -1,7 +1,5 @@
 //! The `pool settings` command. Owners set these; all except retention are recorded in the ledger.
 
-use std::io::IsTerminal;
-
 use clap::{Args, ValueEnum};
 use rockpool_device::operations::relay::{self, AllSettings};
 use rockpool_device::operations::settings::{AllowedRoles, HistoryAccess, Settings, SettingsChange};
@@ -9,7 +7,7 @@ use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::History;
 use serde_json::json;
 
-use super::confirm::confirm;
+use super::confirm::{confirm, is_typed};
 use super::durations::RetentionPeriod;
 use super::known_pools::{find_pool, id_bytes};
 use super::{Context, print};
@@ -100,7 +98,7 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs
         note!(
             "Switching the mailbox off deletes the messages that wait in it, and any files. They then arrive only from a device that has them."
         );
-        confirm(context, "Switch it off?", yes || context.json || !std::io::stdin().is_terminal())?;
+        confirm(context, "Switch it off?", yes || context.json || !is_typed())?;
     }
     if mailbox_files == Some(false) && mailbox != Some(false) && AllSettings::of(cluster, id).await?.mailbox_files {
         confirm(

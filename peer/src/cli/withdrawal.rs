@@ -1,8 +1,6 @@
 //! Asks before a withdrawal or retraction that does more than the user may expect. A script is only told.
 
-use std::io::IsTerminal;
-
-use super::confirm::confirm;
+use super::confirm::{confirm, is_typed};
 use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::stored_pools::MessageSource;
@@ -30,7 +28,7 @@ pub(super) async fn confirm_withdrawal(context: &Context, text: &str, yes: bool)
     for effect in &effects {
         note!("Warning: withdrawing {effect}");
     }
-    confirm(context, "Withdraw it?", effects.is_empty() || !std::io::stdin().is_terminal())
+    confirm(context, "Withdraw it?", effects.is_empty() || !is_typed())
 }
 
 pub(super) async fn confirm_retraction(context: &Context, message: &str, yes: bool) -> Result<(), ApiError> {
@@ -44,7 +42,7 @@ pub(super) async fn confirm_retraction(context: &Context, message: &str, yes: bo
         "deletes any copies in mirrors and the mailbox, of all versions if the offer is followed. A file that you no longer have may be lost",
     );
     note!("Warning: retracting {effect}");
-    confirm(context, "Retract it?", !std::io::stdin().is_terminal())
+    confirm(context, "Retract it?", !is_typed())
 }
 
 async fn offer_in(home: &HomeFolder, message: &str) -> Option<PastOffer> {
@@ -93,7 +91,7 @@ async fn endangered_copy(local: &mut LocalClient, home: &HomeFolder, offers: &[O
 async fn find_open_offers(home: &HomeFolder, text: &str) -> Result<Vec<OfferView>, ApiError> {
     let mut source = MessageSource::Open(LocalClient::connect(home).await?);
     // Most withdrawals are of recent offers, and a script may make many.
-    for limit in [1, usize::MAX].into_iter().skip(usize::from(std::io::stdin().is_terminal())) {
+    for limit in [1, usize::MAX].into_iter().skip(usize::from(is_typed())) {
         let offers = history::read_offers(&mut source, limit).await.unwrap_or_default();
         let open = offers.into_iter().filter(|it| it.open).map(|it| it.offer);
         let meant = match text.bytes().all(|byte| byte.is_ascii_hexdigit()) {

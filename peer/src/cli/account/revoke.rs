@@ -63,7 +63,7 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: RevokeArgs) 
              pool on both until they show the same",
             print::sanitize_line(&device.name)
         );
-        confirm::confirm(context, "Revoke it now?", !may_ask)?;
+        confirm::confirm(context, "Revoke it now?", !(may_ask && confirm::is_typed()))?;
     }
     let reload = local_client::request_daemon_reload(&context.home);
     let revoked = operations::revoke_device(cluster, &device.device_id, reload, &print::warn).await?;

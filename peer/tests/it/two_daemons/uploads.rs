@@ -86,3 +86,17 @@ async fn terminal_asks_before_cutting_off_and_another_own_device_can_withdraw() 
     wait_until(async || std::iter::from_fn(|| events.try_recv().ok()).any(is_withdrawal)).await;
     wait_until(async || ann.uploads().await.is_empty()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retracting_files_asks_a_person_but_not_a_script_on_their_terminal() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    fs::write(ann.folder().join("film"), "frames").unwrap();
+    ann.send_to(&bob, &["film"]).await;
+    let retract = format!("\"$ROCKPOOL\" --home home retract {}", ann.offers().await[0].marks.message);
+    let pty = ann.run_in_terminal(&retract);
+    pty.wait_for_text(&["Retract it?"]).await;
+    pty.type_keys("\r").wait_for_text(&["ended with 130"]).await;
+    ann.run_in_terminal(&format!("sh -c '{retract}; exit $?'")).wait_for_text(&["Warning", "ended with 0"]).await;
+    wait_until(async || bob.offers().await.is_empty()).await;
+}

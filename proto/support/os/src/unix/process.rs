@@ -18,6 +18,13 @@ pub fn prepare() {
     disable_huge_pages();
 }
 
+/// Returns whether a script or another program has started this process. An interactive shell gives each command a process
+/// group of its own.
+#[doc(hidden)]
+pub fn is_part_of_script() -> bool {
+    rustix::process::getpgrp() != rustix::process::getpid()
+}
+
 /// Starts a process that outlives this one and its terminal. It must call [`finish_detaching`].
 pub fn spawn_detached(command: &mut Command) -> io::Result<Child> {
     command.spawn()

@@ -25,6 +25,12 @@ pub fn prepare() {
     let _ = enable_escape_sequences(io::stderr());
 }
 
+/// Returns false: a shell runs its scripts in its own process, so nothing tells them from typed commands.
+#[doc(hidden)]
+pub fn is_part_of_script() -> bool {
+    false
+}
+
 /// Does nothing: all threads keep the normal priority.
 pub fn lower_thread_priority(_niceness: i32) {}
 
