@@ -80,7 +80,7 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         Err(error) => return Err(error.clone()),
     };
     let name = print::sanitize_line(&name);
-    if args.off && !args.yes && !context.json && super::confirm::is_typed() {
+    if args.off && !args.yes && !context.json {
         confirm_last_copies(context, &id.to_string()).await?;
     }
     let change = if args.off { Some(0) } else { args.disk };
@@ -136,8 +136,11 @@ async fn confirm_last_copies(context: &Context, pool_id: &str) -> Result<(), Api
         let all = super::downloads::fetch_all_downloads(&mut local).await?;
         all.iter().filter(|it| it.seeders > 1).for_each(|it| _ = last.remove(&it.offer));
     }
-    let question = format!("No other reachable device has {} of the mirrored offers. Delete them?", last.len());
-    super::confirm::confirm(context, &question, last.is_empty())
+    if last.is_empty() {
+        return Ok(());
+    }
+    note!("Warning: no other reachable device has {} of the mirrored offers", last.len());
+    super::confirm::confirm(context, "Delete them?", !super::confirm::is_typed())
 }
 
 /// Connects to the daemon if it has this pool open.

@@ -83,9 +83,13 @@ impl Connections {
         Connections { negotiation, topology, signalling, lan, detours, notes, routing }
     }
 
-    /// Returns the devices to which a link is wanted but not yet up.
+    pub(super) fn needed(&self) -> impl Iterator<Item = DeviceId> {
+        self.negotiation.wanted().filter(|device| !self.topology.is_optional(*device))
+    }
+
+    /// Returns the devices to which a link is needed but not yet up.
     pub(super) fn connecting(&self, links: &Links) -> impl Iterator<Item = DeviceId> {
-        self.negotiation.wanted().filter(move |device| !links.is_linked(*device))
+        self.needed().filter(move |device| !links.is_linked(*device))
     }
 
     // ---- Missing links -----------------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@
 //!
 //! Downloads, forks and a person's own devices need links beyond the overlay's. A link that is no longer needed is closed by the
 //! side that offered it, after a delay that lets its replacements come up first. But a device never has more than eight links
-//! besides those of downloads: at the limit, the oldest spare link is closed at once.
+//! besides those: at the limit, the oldest spare link is closed at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,9 +68,12 @@ pub(crate) struct Topology {
     download_targets: BTreeSet<DeviceId>,
     /// The devices that need a direct link to see our branch of their chain.
     forked_authors: BTreeSet<DeviceId>,
-    /// The account's present devices before and after this one by id, unless they are neighbours. Read positions pass along
-    /// this line, where no other member sees them.
-    own_devices: BTreeSet<DeviceId>,
+    /// The account's present devices before and after this one by id. Read positions pass along this line, where no other
+    /// member sees them.
+    previous_own: Option<DeviceId>,
+    next_own: Option<DeviceId>,
+    /// Without this, the link to `next_own` would hide that both are cut off from the pool.
+    has_linked_neighbour: bool,
     /// When to close unneeded links.
     spare_until: Option<Time>,
 }
@@ -82,6 +85,12 @@ impl Topology {
 
     pub(crate) fn is_neighbour(&self, device: DeviceId) -> bool {
         self.neighbours.contains(&device)
+    }
+
+    /// Returns whether a link is wanted only for read positions. Nothing waits for it, and its failure is no problem to report.
+    pub(crate) fn is_optional(&self, device: DeviceId) -> bool {
+        self.next_own == Some(device)
+            && [&self.neighbours, &self.download_targets, &self.forked_authors].iter().all(|it| !it.contains(&device))
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
@@ -136,12 +145,14 @@ impl Topology {
 
     /// Closes the spare links beyond the limit, and starts the timer for the others.
     pub(super) fn trim_spare_links(&mut self, ctx: TopologyContext<'_>) {
-        let Topology { neighbours, spares, served, download_targets, forked_authors, own_devices, .. } = self;
+        self.update_own_link(TopologyContext { negotiation: &mut *ctx.negotiation, ..ctx });
+        let Topology { neighbours, spares, served, download_targets, forked_authors, previous_own, next_own, .. } =
+            self;
         served.retain(|_, until| *until > ctx.now.time);
         let mut spare = ctx.negotiation.open_devices();
         spare.retain(|it| !neighbours.contains(it) && !download_targets.contains(it) && !served.contains_key(it));
-        spare.retain(|it| !forked_authors.contains(it) && !own_devices.contains(it));
-        for device in spares.trim(neighbours.len() + own_devices.len(), spare) {
+        spare.retain(|it| !forked_authors.contains(it) && ![*previous_own, *next_own].contains(&Some(*it)));
+        for device in spares.trim(neighbours.len(), spare) {
             ctx.negotiation.drop_device(device);
         }
         let until = self.spare_until.unwrap_or(ctx.now.time.after(SPARE_LINK_TTL));
@@ -159,6 +170,17 @@ impl Topology {
         }
     }
 
+    fn update_own_link(&mut self, ctx: TopologyContext<'_>) {
+        let has_one = self.neighbours.iter().any(|it| ctx.links.is_linked(*it));
+        let has_changed = std::mem::replace(&mut self.has_linked_neighbour, has_one) != has_one;
+        if let Some(next) = self.next_own.filter(|it| has_changed && self.is_optional(*it)) {
+            if !has_one && !self.served.contains_key(&next) {
+                ctx.negotiation.drop_device(next);
+            }
+            self.request_links(ctx);
+        }
+    }
+
     fn request_links(&mut self, ctx: TopologyContext<'_>) {
         let (membership, roster) = (ctx.membership, ctx.membership.roster());
         let mut wanted = self.overlay.wanted_links(roster, membership.me());
@@ -172,11 +194,10 @@ impl Topology {
         self.neighbours = wanted.iter().map(|link| link.device).collect();
         let own = roster.nodes().map(|node| node.device).filter(|_| self.overlay.is_multi_hop());
         let own = BTreeSet::from_iter(own.filter(|it| membership.is_own_account(*it) && !membership.is_excluded(*it)));
-        let (previous, next) = (own.range(..membership.me()).next_back(), own.iter().find(|it| **it > membership.me()));
-        self.own_devices =
-            previous.into_iter().chain(next).filter(|it| !self.neighbours.contains(it)).copied().collect();
+        self.previous_own = own.range(..membership.me()).next_back().copied();
+        self.next_own = own.into_iter().find(|it| *it > membership.me());
         let mut direct = &self.download_targets | &self.forked_authors;
-        direct.extend(next);
+        direct.extend(self.next_own.filter(|_| self.has_linked_neighbour));
         for node in direct.difference(&self.neighbours).filter_map(|device| roster.node(*device)) {
             // The other side does not know that we want a link, so we make the offer.
             wanted.push(WantedLink { device: node.device, presence_epoch: node.presence_epoch, role: Role::Offers });

@@ -223,7 +223,7 @@ impl Peer {
 
     /// Sends neighbours the commits and keys that they lack.
     fn send_ledger_updates(&mut self) {
-        let (now, wanted) = (self.now.time, self.connections.negotiation.wanted());
+        let (now, wanted) = (self.now.time, self.connections.needed());
         self.membership.authority_mut().update(|ledger| ledger.release_startup_hold(now, wanted));
         for device in Vec::from_iter(self.links.linked()) {
             while self.links.has_capacity(device)

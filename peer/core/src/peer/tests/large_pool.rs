@@ -68,14 +68,37 @@ fn device_rejoining_large_pool_catches_up_without_missed_message_warning() {
     assert!(!world.nodes[5].events.iter().any(|event| matches!(event, Event::MayHaveMissed(_))));
 }
 
-#[test]
-fn read_position_reaches_own_devices_that_are_no_neighbours() {
+fn seven_people_with_three_devices() -> World {
     let mut world = World::new(4, &Vec::from_iter((0..21).map(|node| 1 + node % 7)));
     for node in 0..21 {
         world.start(node);
         world.run_for(100_000);
     }
     run_until_links_stable(&mut world);
+    world
+}
+
+#[test]
+fn links_between_own_devices_neither_cause_nor_hide_a_warning() {
+    let mut world = seven_people_with_three_devices();
+    let own = |person: usize| [person, person + 7, person + 14];
+    let pairs = |person| own(person).into_iter().zip(own(person).into_iter().cycle().skip(1));
+    let are_neighbours =
+        |(one, other): (usize, usize)| world.peer(one).connections.topology.is_neighbour(world.nodes[other].id);
+    let apart = Vec::from_iter((0..7).filter(|it| !pairs(*it).any(are_neighbours)));
+    pairs(apart[0]).for_each(|(one, other)| world.cut_links(one, other));
+    world.run_for(60_000_000);
+    assert!(own(apart[0]).iter().all(|it| world.peer(*it).unreachable().is_empty()));
+    for other in (0..21).filter(|it| it % 7 != apart[1]) {
+        own(apart[1]).into_iter().for_each(|it| world.cut_links(it, other));
+    }
+    world.run_for(60_000_000);
+    assert_eq!(own(apart[1]).map(|it| world.peer(it).unreachable().len()), [20; 3]);
+}
+
+#[test]
+fn read_position_reaches_own_devices_that_are_no_neighbours() {
+    let mut world = seven_people_with_three_devices();
     let id = super::conversation::run_command(&mut world, 0, Command::Say("hello".into())).unwrap();
     (7..14).for_each(|node| _ = world.submit_command(node, Command::MarkRead(id)));
     world.run_for(1_000_000);
