@@ -500,8 +500,19 @@ impl Download {
         root: Root,
     ) -> Result<Option<(OsString, Option<Outboard>, FileStamp)>> {
         let wanted = self.layout.local_name(&item.path);
-        for attempt in 0..=RENAME_ATTEMPTS_MAX {
-            let name = numbered_name(wanted, attempt, self.name_bytes_max);
+        let names = (0..=RENAME_ATTEMPTS_MAX).map(|attempt| numbered_name(wanted, attempt, self.name_bytes_max));
+        self.find_identical_among(names, parent, item, (size_bytes, root))
+    }
+
+    /// Like [`Download::find_identical_file`], for these names up to the first that is free.
+    fn find_identical_among(
+        &self,
+        names: impl IntoIterator<Item = OsString>,
+        parent: &Dir,
+        item: &Item,
+        (size_bytes, root): (u64, Root),
+    ) -> Result<Option<(OsString, Option<Outboard>, FileStamp)>> {
+        for name in names {
             match parent.symlink_metadata(&name) {
                 Ok(found) if found.is_file() && found.len() == size_bytes => {
                     let file = parent.open(&name).map_err(|error| self.io_error(Some(item), error))?;

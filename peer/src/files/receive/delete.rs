@@ -13,12 +13,18 @@ impl Download {
         let Some(item) = self.manifest.items().get(position as usize) else { return Ok(false) };
         let ItemKind::File { size_bytes, root, .. } = item.kind else { return Ok(false) };
         let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip) else { return Ok(false) };
-        let Some((name, ..)) = self.find_identical_file(&parent, item, size_bytes, root)? else { return Ok(false) };
+        let found = match put {
+            Some((path, _)) => {
+                self.find_identical_among(path.file_name().map(Into::into), &parent, item, (size_bytes, root))?
+            }
+            None => self.find_identical_file(&parent, item, size_bytes, root)?,
+        };
+        let Some((name, ..)) = found else { return Ok(false) };
         let failed = |error| self.io_error(Some(item), error);
-        if let Some((path, stamp)) = put {
+        if let Some((_, stamp)) = put {
             let now = FileStamp::of(&parent.open(&name).and_then(|file| file.into_std().metadata()).map_err(failed)?);
             // Ignore device and inode numbers, which some systems reassign at every boot.
-            if path.file_name() != Some(&name) || now.mtime_ns != stamp.mtime_ns {
+            if now.mtime_ns != stamp.mtime_ns {
                 return Ok(false);
             }
         }

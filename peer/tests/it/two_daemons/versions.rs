@@ -195,3 +195,17 @@ async fn mirror_returns_an_overwritten_file_and_keeps_nothing_that_is_retracted(
     bob.reopen(&hub).await;
     wait_until(async || bob.run(&["trash"]).await.1.contains("is empty")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_a_download_finds_its_files_under_their_numbered_names() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("docs/a", "one"), ("docs/b", "two")]);
+    write_files(bob.folder(), &[("in/docs/a", "mine"), ("in/docs/b", "mine")]);
+    let id = ann.send_to(&bob, &["docs"]).await;
+    bob.expect(&["get", &id, "--to", "in"], 0, &[]).await;
+    fs::remove_file(bob.folder().join("in/docs/a")).unwrap();
+    write_files(bob.folder(), &[("in/docs/b", "two")]);
+    bob.expect(&["downloads", "delete", &id, "--yes"], 0, &[]).await;
+    assert_eq!(list_files(&bob.folder().join("in")), ["docs/b=two"]);
+}
