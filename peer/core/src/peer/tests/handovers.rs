@@ -161,3 +161,27 @@ fn whispered_files_come_from_any_reader_and_go_to_no_other_device() {
     let mut ask = |root| inject_frame_from_eve(&mut world, BOB, Frame::ManifestRequest { root, offset: 0 });
     assert_eq!(ask(source.manifest.root()), ask(Root([1; 32])));
 }
+
+#[test]
+fn whispered_files_come_from_a_distant_reader_while_their_author_is_present_without_them() {
+    let (mut world, phone) = (World::with_ledger(31, &[1, 2, 3, 4, 5, 6, 7, 8, 9, 1]), 9);
+    (0..=phone).for_each(|node| start(&mut world, node));
+    let offers = Vec::from_iter((1..phone).map(|reader| {
+        let source = Source::new(&[("letter", vec![reader as u8; 4_000])]);
+        let what = WhisperContent::Files { manifest: (*source.manifest).clone(), name: "letter".into() };
+        world.nodes[ANN].sources.insert(source.manifest.root(), source);
+        let to = Recipient::Person(world.nodes[reader].account);
+        let offer = run_command(&mut world, ANN, Command::Whisper { to, what }).unwrap();
+        let download = world.start_download(reader, offer);
+        world.run_until(30_000_000, |world| world.is_download_complete(reader, download));
+        (world.nodes[reader].id, offer)
+    }));
+    world.kill(ANN);
+    world.nodes[ANN].sources.clear();
+    world.start(ANN);
+    world.run_for(90_000_000);
+    let (_, offer) = offers.iter().find(|(reader, _)| world.peer(phone).linked().all(|it| it != *reader)).unwrap();
+    let download = world.start_download(phone, *offer);
+    world.run_for(30_000_000);
+    assert!(world.is_download_complete(phone, download), "{}", world.describe_downloads(phone));
+}
