@@ -31,8 +31,6 @@ const SEEDER_TURN: Duration = Duration::from_secs(20);
 /// The interval between reviews of the seeder searches. It is also the initial interval between a search's requests,
 /// which doubles four times.
 const REVIEW_EVERY: Duration = Duration::from_secs(4);
-/// How long a whisper's author has to deliver before links are made to its readers.
-const AUTHOR_HEAD_START: Duration = Duration::from_secs(8);
 
 /// The state that the search for seeders borrows.
 pub(in crate::peer) struct SearchContext<'a> {
@@ -80,10 +78,8 @@ impl SeederSearches {
             let holders = downloads.announcers(download.root()).filter(|_| is_public).chain(author);
             let readers = if is_public { Vec::new() } else { ask_readers(ctx, downloads, offer) };
             // In a tree, a reader can be asked only once a link is made for that. Others can notice it, so the author goes first.
-            let is_stalled =
-                search.began_at.get_or_insert(now).after(AUTHOR_HEAD_START) <= now && download.is_starved(now);
             let tries_all = ctx.connections.topology.overlay().is_multi_hop()
-                && (is_stalled || !membership.is_in_roster(offer.device));
+                && (download.is_starved(now) || !membership.is_in_roster(offer.device));
             let holders =
                 holders.chain(readers.iter().copied().filter(|it| tries_all || downloads.holds_whisper(*it, offer)));
             let present = holders.filter(|device| *device != membership.me() && membership.is_in_roster(*device));
@@ -130,7 +126,6 @@ fn ask_readers(ctx: &mut SearchContext<'_>, downloads: &Downloads, offer: EntryI
 /// One download's search for seeders.
 #[derive(Debug, Default)]
 struct Search {
-    began_at: Option<Time>,
     ask_at: Time,
     asked: u32,
     /// The devices that have the content, in the order in which they are tried.
