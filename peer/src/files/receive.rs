@@ -499,9 +499,13 @@ impl Download {
         size_bytes: u64,
         root: Root,
     ) -> Result<Option<(OsString, Option<Outboard>, FileStamp)>> {
-        let wanted = self.layout.local_name(&item.path);
-        let names = (0..=RENAME_ATTEMPTS_MAX).map(|attempt| numbered_name(wanted, attempt, self.name_bytes_max));
-        self.find_identical_among(names, parent, item, (size_bytes, root))
+        self.find_identical_among(self.possible_names(item), parent, item, (size_bytes, root))
+    }
+
+    /// Returns the item's name, followed by its numbered variants.
+    fn possible_names(&self, item: &Item) -> impl Iterator<Item = OsString> {
+        (0..=RENAME_ATTEMPTS_MAX)
+            .map(|attempt| numbered_name(self.layout.local_name(&item.path), attempt, self.name_bytes_max))
     }
 
     /// Like [`Download::find_identical_file`], for these names up to the first that is free.

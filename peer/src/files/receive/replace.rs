@@ -45,10 +45,9 @@ impl Download {
                 Some(at) => self.is_skipped(at) || self.manifest.file(at) == old.manifest.file(old_position),
                 None => !prunes || !self.skipped.is_empty(),
             };
-            let found = if is_kept { None } else { old.find_unedited(old_item)? };
-            let Some((parent, name, stamp)) = found.filter(|(_, name, _)| was_created(old_position, name)) else {
-                continue;
-            };
+            let found =
+                if is_kept { None } else { old.find_unedited(old_item, |name| was_created(old_position, name))? };
+            let Some((parent, name, stamp)) = found else { continue };
             let folder = old.layout.local_path(&old_item.path[..old_item.path.len() - 1]);
             let finished = position.and_then(|position| self.finished_path(position));
             let new_name = finished.as_deref().filter(|path| path.parent() == Some(&folder)).and_then(Path::file_name);
@@ -147,9 +146,7 @@ impl Download {
                 let path = old.layout.local_path(&item.path);
                 if made.contains(&at) && matches!(old.open_parent_folder(item, IfMissing::Skip), Ok(Some(_))) {
                     removable.entry(path).or_insert(None);
-                } else if let Some((_, name, stamp)) = old.find_unedited(item)?
-                    && was_created(at, &name)
-                {
+                } else if let Some((_, name, stamp)) = old.find_unedited(item, |name| was_created(at, name))? {
                     removable.insert(path.with_file_name(name), Some(stamp));
                 }
             }
@@ -216,10 +213,15 @@ impl Download {
     }
 
     /// Finds an item's file if it still has the downloaded content. The metadata is from before it was hashed.
-    fn find_unedited(&self, item: &Item) -> Result<Option<(Dir, OsString, FileStamp)>> {
+    fn find_unedited(
+        &self,
+        item: &Item,
+        was_created: impl Fn(&OsStr) -> bool,
+    ) -> Result<Option<(Dir, OsString, FileStamp)>> {
         let ItemKind::File { size_bytes, root, .. } = item.kind else { return Ok(None) };
         let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip) else { return Ok(None) };
-        let found = self.find_identical_file(&parent, item, size_bytes, root)?;
+        let names = self.possible_names(item).filter(|name| was_created(name));
+        let found = self.find_identical_among(names, &parent, item, (size_bytes, root))?;
         Ok(found.map(|(name, _, stamp)| (parent, name, stamp)))
     }
 }

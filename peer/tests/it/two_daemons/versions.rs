@@ -209,3 +209,21 @@ async fn deleting_a_download_finds_its_files_under_their_numbered_names() {
     bob.expect(&["downloads", "delete", &id, "--yes"], 0, &[]).await;
     assert_eq!(list_files(&bob.folder().join("in")), ["docs/b=two"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replacing_a_download_finds_its_files_under_their_numbered_names() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("docs/a", "one"), ("docs/b", "two"), ("docs/c", "three")]);
+    write_files(bob.folder(), &[("in/docs/a", "mine"), ("in/docs/b", "mine")]);
+    let old = ann.send_to(&bob, &["docs"]).await;
+    bob.expect(&["get", &old, "--to", "in"], 0, &[]).await;
+    fs::remove_file(bob.folder().join("in/docs/a")).unwrap();
+    write_files(bob.folder(), &[("in/docs/b", "two")]);
+    for name in ["docs/a", "docs/b"] {
+        fs::remove_file(ann.folder().join(name)).unwrap();
+    }
+    let new = ann.send_to(&bob, &["docs"]).await;
+    bob.expect(&["get", &new, "--to", "in", "--replace"], 0, &[]).await;
+    assert_eq!(list_files(&bob.folder().join("in")), ["docs/b=two", "docs/c=three"]);
+}
