@@ -287,7 +287,7 @@ enum Command {
     Send(send::SendArgs),
     /// Withdraw one of your offers
     ///
-    /// On a terminal it asks first if somebody is fetching the offer, or if a caption or a last copy would go.
+    /// On a terminal it asks first if somebody is fetching the offer. Outside scripts, also if a caption or a last copy would go.
     Withdraw(daemon_commands::WithdrawArgs),
     /// Show who is fetching from this device, and who is done
     Uploads,
