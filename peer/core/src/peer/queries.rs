@@ -386,9 +386,15 @@ impl Peer {
         self.transfers.seeding.local_copies(&self.log, self.directory(), offer, manifest)
     }
 
-    /// Counts the reachable seeders of `root`: linked devices that offer or announce it, and this device.
+    /// Counts the reachable seeders of `root`: linked devices that offer it or announce a copy, and this device.
     pub fn seeders_in_reach(&self, root: Root) -> usize {
-        self.transfers.reachable_seeders(&self.links, &self.log, &Vec::from_iter(self.open_offers_of(root)), root)
+        self.transfers.reachable_seeders(
+            &self.links,
+            &self.log,
+            self.directory(),
+            &Vec::from_iter(self.open_offers_of(root)),
+            root,
+        )
     }
 
     /// Returns the bytes of file data that this device holds, or has requested, as a relay for others.

@@ -163,6 +163,26 @@ fn whispered_files_come_from_any_reader_and_go_to_no_other_device() {
 }
 
 #[test]
+fn readers_count_each_others_copies_of_whispered_files() {
+    let mut world = start_pool(3);
+    let source = Source::new(&[("letter", vec![7; 4_000])]);
+    let root = source.manifest.root();
+    let files = WhisperContent::Files { manifest: (*source.manifest).clone(), name: "letter".into() };
+    world.nodes[ANN].sources.insert(root, source);
+    let offer = whisper_to_bob(&mut world, files);
+    let download = world.start_download(BOB, offer);
+    world.run_until(QUIESCE_TIME_US, |world| world.is_download_complete(BOB, download));
+    world.run_for(1_000_000);
+    assert_eq!([ANN, EVE].map(|node| world.peer(node).seeders_in_reach(root)), [2, 0]);
+    world.kill(ANN);
+    start(&mut world, BOBS_PHONE);
+    assert_eq!(world.peer(BOBS_PHONE).seeders_in_reach(root), 1);
+    world.submit_command(BOB, Command::Unseed(root));
+    world.run_for(1_000_000);
+    assert_eq!(world.peer(BOBS_PHONE).seeders_in_reach(root), 0);
+}
+
+#[test]
 fn whispered_files_come_from_a_distant_reader_while_their_author_is_present_without_them() {
     let (mut world, phone) = (World::with_ledger(31, &[1, 2, 3, 4, 5, 6, 7, 8, 9, 1]), 9);
     (0..=phone).for_each(|node| start(&mut world, node));

@@ -50,6 +50,7 @@ use crate::api::range_job::RangeJob;
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient, StoredEntry, WithdrawalCause};
 use crate::log::MessageLog;
+use crate::roster::Directory;
 use crate::transfer::manifest::Manifest;
 use crate::transfer::rate_limit::RateLimit;
 use crate::transfer::{DownloadId, DownloadJournal, ReadFailure, Root, Ticket};
@@ -393,14 +394,30 @@ impl Transfers {
         self.downloads.is_sharing = true;
     }
 
-    /// Counts the linked devices that offer or announce `root`, and this device if it serves it.
-    pub(super) fn reachable_seeders(&self, links: &Links, log: &MessageLog, offers: &[EntryId], root: Root) -> usize {
+    /// Counts the linked devices that offer `root` or announce a copy, and this device if it serves it.
+    pub(super) fn reachable_seeders(
+        &self,
+        links: &Links,
+        log: &MessageLog,
+        directory: &Directory,
+        offers: &[EntryId],
+        root: Root,
+    ) -> usize {
         let is_disclaimed = |id: EntryId| {
             let name = if log.kind(id) == Some(Kind::FileOffer) { root } else { seeding::whisper_tag(id.counter) };
             self.downloads.has_disclaimed(id.device, name)
         };
         let offers_it = |device| offers.iter().any(|id| id.device == device && !is_disclaimed(*id));
-        let others = links.linked().filter(|device| self.downloads.has_announced(*device, root) || offers_it(*device));
+        // A whisper's copy is not served for an offer to the pool.
+        let whispers = if offers.iter().any(|id| log.kind(*id) == Some(Kind::FileOffer)) { &[] } else { offers };
+        let has_copy = |device| {
+            whispers.iter().any(|id| {
+                log.is_whispered_to(directory, *id, device)
+                    && self.downloads.has_announced(device, seeding::copy_tag(*id))
+            })
+        };
+        let others =
+            links.linked().filter(|it| self.downloads.has_announced(*it, root) || offers_it(*it) || has_copy(*it));
         // The mailbox is no second copy, since it lets go of what this device has.
         let is_mailed = offers.iter().any(|id| self.downloads.mailed.offers.contains(id));
         usize::from(self.seeding.serves_whole(root) || is_mailed) + others.count()

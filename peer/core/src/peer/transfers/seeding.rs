@@ -1,6 +1,6 @@
 //! Decides which content this device serves and announces, and to whom.
 //!
-//! Whispered files are never announced. A device serves them to the readers of the whisper that it wrote or downloaded,
+//! Whispered files are announced and served only to the readers of the whisper that this device wrote or downloaded,
 //! not of any other with the same content. To everybody else it answers as if it did not have them.
 
 use std::cmp::Reverse;
@@ -129,8 +129,11 @@ impl Seeding {
         offer: EntryId,
         manifest: Arc<Manifest>,
     ) {
+        // The content may have been held for another whisper, whose readers are no longer served.
+        self.announce_copy(ctx, manifest.root(), false);
         self.whispered.insert(manifest.root(), offer);
         self.mark_whole(ctx, manifest.root());
+        self.announce_copy(ctx, manifest.root(), true);
         self.seeder.add_manifest(manifest);
     }
 
@@ -144,6 +147,7 @@ impl Seeding {
 
     /// Stops serving a finished download, unless this device also offers the same content.
     pub(crate) fn stop_download(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
+        self.announce_copy(ctx, root, false);
         if self.downloaded.remove(&root) | self.whispered.remove(&root).is_some() {
             self.release(ctx, root);
         }
@@ -188,6 +192,8 @@ impl Seeding {
         let mut roots = self.roots_visible_to(ctx, device, self.seeder.roots().collect());
         // Earlier releases remember only the first 4,096.
         roots.sort_by_cached_key(|root| Reverse(ctx.log.offers_of(*root).map(|id| ctx.log.place(id)).max()));
+        let copies = self.whispered.keys().filter(|root| self.serves_whole(**root));
+        roots.extend(copies.filter_map(|root| self.copy_tag_for(ctx, device, *root)));
         if roots.is_empty() {
             // Send the list of served roots even if it is empty, since it replaces an earlier announcement.
             ctx.sender.send(device, Frame::Seeding { roots: Vec::new(), stopped: Vec::new() });
@@ -200,18 +206,34 @@ impl Seeding {
 
     pub(super) fn mark_incomplete(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
         if self.incomplete.insert(root) {
+            self.announce_copy(ctx, root, false);
             Vec::from_iter(ctx.sender.links.linked()).into_iter().for_each(|it| self.disclaim(ctx, it, vec![root]));
         }
     }
 
     fn mark_whole(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
         if self.incomplete.remove(&root) {
+            self.announce_copy(ctx, root, true);
             for reader in Vec::from_iter(ctx.sender.links.linked()) {
                 for roots in own_whisper_tags(ctx, reader, &[root]).chunks(ROOTS_PER_FRAME_MAX) {
                     ctx.sender.send(reader, Frame::Seeding { roots: roots.to_vec(), stopped: Vec::new() });
                 }
             }
         }
+    }
+
+    /// Tells a downloaded whisper's linked readers whether this device has its files.
+    fn announce_copy(&self, ctx: &mut TransferContext<'_>, root: Root, is_held: bool) {
+        for reader in Vec::from_iter(ctx.sender.links.linked()) {
+            let Some(tag) = self.copy_tag_for(ctx, reader, root) else { continue };
+            let (roots, stopped) = if is_held { (vec![tag], Vec::new()) } else { (Vec::new(), vec![tag]) };
+            ctx.sender.send(reader, Frame::Seeding { roots, stopped });
+        }
+    }
+
+    fn copy_tag_for(&self, ctx: &TransferContext<'_>, reader: DeviceId, root: Root) -> Option<Root> {
+        let whisper = ctx.log.current_offer_id(*self.whispered.get(&root)?, root)?;
+        ctx.log.is_whispered_to(ctx.directory, whisper, reader).then(|| copy_tag(whisper))
     }
 
     /// Tells a device which public content, and which of our whispers to it, we cannot serve whole.
@@ -372,6 +394,7 @@ impl Seeding {
 
     /// Stops serving content whose files have changed, and returns our offers of it.
     pub(super) fn stop_changed(&mut self, ctx: &mut TransferContext<'_>, root: Root) -> Vec<EntryId> {
+        self.announce_copy(ctx, root, false);
         self.downloaded.remove(&root);
         self.whispered.remove(&root);
         self.stop_serving(ctx, root, RefusedReason::SourceChanged);
@@ -421,6 +444,12 @@ impl Seeding {
 /// Returns what stands for a whisper's files in a `Seeding` frame. By its root, a reader would fetch them for the whole pool.
 pub(super) fn whisper_tag(counter: u64) -> Root {
     Root(blake3::derive_key("rockpool 2027 whispered files v1", &counter.to_be_bytes()))
+}
+
+/// Like [`whisper_tag`], for a reader's copy.
+pub(super) fn copy_tag(whisper: EntryId) -> Root {
+    let id = [&whisper.device.as_bytes()[..], &whisper.counter.to_be_bytes()].concat();
+    Root(blake3::derive_key("rockpool 2027 copy of whispered files v1", &id))
 }
 
 fn own_whisper_tags(ctx: &TransferContext<'_>, reader: DeviceId, roots: &[Root]) -> Vec<Root> {
