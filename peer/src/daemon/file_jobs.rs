@@ -85,7 +85,7 @@ pub(super) fn run(
         (FileJob::Audit { create_folder: false } | FileJob::RemovePartial, _) if !to.folder.is_dir() => {
             Outcome::FolderMissing
         }
-        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, at_hand, trash),
+        (FileJob::Audit { .. }, _) => return audit(open(manifest, record)?, record, at_hand, trash),
         (FileJob::RemovePartial, None) => {
             open(manifest, record)?.discard();
             Outcome::Done
@@ -136,6 +136,7 @@ fn open(
 /// Checks every item against the disk, hashing each file that could be complete.
 fn audit(
     files: Download,
+    record: &DownloadRecord,
     AtHand { earlier, copies, mirror, .. }: &AtHand,
     trash: &mut TrashBatch,
 ) -> Result<JobOutput, DiskError> {
@@ -154,7 +155,12 @@ fn audit(
         linked.into_iter().for_each(|at| states[at as usize] = FileState::Complete);
     }
     let opened = replaced(earlier).map(|(old, manifest)| Ok((old, open(manifest.clone(), old)?)));
-    let reused = reuse(&files, &states, opened, earlier, copies)?;
+    let mut reused = reuse(&files, &states, opened, earlier, copies)?;
+    for (at, location) in (0..).zip(decode_locations(&record.placement)) {
+        if mirror.is_none() && !reused.inherited.contains(&at) && !files.prefer_stored(at, &location.path())? {
+            reused.users_own.insert(at);
+        }
+    }
     reused.groups.keys().for_each(|position| states[*position as usize] = FileState::Partial);
     Ok(JobOutput::Audited(Arc::new(files), states, reused))
 }
@@ -241,10 +247,17 @@ fn update_leftovers(
 /// the withdrawal that makes it a version. Only `old` then knows that they are not the user's.
 fn has_inherited(files: &Download, record: &DownloadRecord, old: &DownloadRecord) -> bool {
     let (manifest, Some(old_manifest)) = (files.manifest(), &old.manifest) else { return true };
+    let locations = std::cell::LazyCell::new(|| decode_locations(&old.placement));
     record.placement.preexisting.iter().flatten().filter(|at| !files.is_skipped(**at)).all(|&at| {
         let path = manifest.items().get(at as usize).map(|it| &it.path);
         let found = old_manifest.items().binary_search_by(|it| Some(&it.path).cmp(&path)).map(|it| it as u32);
-        !found.is_ok_and(|it| old_manifest.file(it) == manifest.file(at) && old.placement.may_delete(it))
+        let is_moved = |it| {
+            locations
+                .get(it as usize)
+                .is_some_and(|stored| files.is_found_beside(at, &stored.path()) && !stored.path().exists())
+        };
+        !found
+            .is_ok_and(|it| old_manifest.file(it) == manifest.file(at) && old.placement.may_delete(it) && !is_moved(it))
     })
 }
 

@@ -59,7 +59,7 @@ pub(super) fn reuse<'a>(
         files.manifest().file(at).into_iter().for_each(|content| filling.missing.entry(content).or_default().push(at));
     }
     for old in replaced {
-        old.map(|(record, old_files)| filling.take_over(record, &old_files))?;
+        old.and_then(|(record, old_files)| filling.take_over(record, &old_files))?;
     }
     for file in copies.iter().filter_map(HeldCopy::file) {
         filling.copy(&file.path, Some((file.stamp.size_bytes, file.root)));
@@ -81,13 +81,16 @@ struct Filling<'a> {
 }
 
 impl Filling<'_> {
-    fn take_over(&mut self, old: &DownloadRecord, old_files: &Download) {
+    fn take_over(&mut self, old: &DownloadRecord, old_files: &Download) -> Result<(), DiskError> {
+        let locations = decode_locations(&old.placement);
         let (manifest, old_manifest) = (self.files.manifest(), old_files.manifest());
         for (old_position, item) in (0..).zip(old_manifest.items()) {
             let Some(content) = old_manifest.file(old_position) else { continue };
             if let Ok(position) = manifest.items().binary_search_by(|it| it.path.cmp(&item.path))
                 && manifest.file(position as u32) == Some(content)
                 && old.placement.may_delete(old_position)
+                && let stored = locations.get(old_position as usize).map(|it| it.path()).unwrap_or_default()
+                && self.files.prefer_stored(position as u32, &stored)?
             {
                 self.reused.inherited.insert(position as u32);
             }
@@ -99,6 +102,7 @@ impl Filling<'_> {
                 self.reused.groups.insert(position, groups.clone());
             }
         }
+        Ok(())
     }
 
     fn copy(&mut self, path: &Path, content: Option<(u64, Root)>) {

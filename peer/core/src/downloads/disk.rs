@@ -93,6 +93,9 @@ pub struct Reused {
     pub groups: BTreeMap<u32, GroupSet>,
     /// The complete files that a replaced download created, and that therefore are not the user's own.
     pub inherited: BTreeSet<u32>,
+    /// The files that this download created, and that the user has since moved to another of their possible names.
+    #[doc(hidden)]
+    pub users_own: BTreeSet<u32>,
     /// The hash trees of the earlier versions that are now synced in the partial files of missing items.
     #[doc(hidden)]
     pub bases: BTreeMap<u32, Outboard>,

@@ -416,6 +416,9 @@ impl<E: Clone + Display> Download<E> {
             |at: &u32| is_reselected && !skipped.contains(at) && files.get(*at as usize) != Some(&FileState::Complete);
         if let Some(preexisting) = &mut self.record.placement.preexisting {
             preexisting.retain(|at| !is_new(at) && !reused.inherited.contains(at));
+            preexisting.extend(reused.users_own);
+            preexisting.sort_unstable();
+            preexisting.dedup();
         }
         let items = (0..).zip(files).filter_map(|(position, state)| match (state, claimed.remove(&position)) {
             _ if skipped.contains(&position) => Some((position, ItemProgress::Finished)),

@@ -227,3 +227,26 @@ async fn replacing_a_download_finds_its_files_under_their_numbered_names() {
     bob.expect(&["get", &new, "--to", "in", "--replace"], 0, &[]).await;
     assert_eq!(list_files(&bob.folder().join("in")), ["docs/b=two", "docs/c=three"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moved_and_copied_files_stay_the_users_through_another_get() {
+    for is_new_version in [true, false] {
+        let hub = Hub::start().await;
+        let (ann, bob) = open_pair(&hub).await;
+        write_files(ann.folder(), &[("docs/a", "one"), ("docs/b", "two"), ("docs/c", "three")]);
+        write_files(bob.folder(), &[("in/docs/a", "mine"), ("in/docs/b", "mine")]);
+        let mut id = ann.send_to(&bob, &["docs"]).await;
+        bob.expect(&["get", &id, "--to", "in"], 0, &[]).await;
+        let docs = bob.folder().join("in/docs");
+        fs::rename(docs.join("a (1)"), docs.join("a")).unwrap();
+        fs::copy(docs.join("b (1)"), docs.join("b")).unwrap();
+        if is_new_version {
+            write_files(ann.folder(), &[("docs/c", "four")]);
+            id = ann.send_to(&bob, &["docs"]).await;
+        }
+        bob.expect(&["get", &id, "--to", "in", "--replace"], 0, &[]).await;
+        bob.expect(&["downloads", "delete", &id, "--yes"], 0, &[]).await;
+        assert_eq!(list_files(&docs), ["a=one", "b=two"]);
+        assert_eq!(bob.run(&["downloads", "--json"]).await.1.trim(), "[]");
+    }
+}
