@@ -5,7 +5,8 @@
 //!   otherwise            lists the contents on standard error (not with --json), then downloads
 //! ```
 //!
-//! In both cases hidden names and execute bits are kept only on request.
+//! Where nobody is asked, the list is left out if no device can supply it. Hidden names and execute bits are kept
+//! only on request.
 
 use super::daemon_commands::{absolute_path, unexpected_reply_error};
 use super::local_client::LocalClient;
@@ -19,7 +20,10 @@ use crate::api::{
 use clap::Args;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+/// How long `get` waits for a device that can list an offer.
+const LISTING_WAIT: Duration = Duration::from_secs(2);
 /// The number of picked files that the question before a download lists.
 const PICKED_FILES_SHOWN: usize = 10;
 
@@ -267,6 +271,29 @@ async fn fetch_contents(context: &Context, local: &mut LocalClient, offer: Strin
     }
 }
 
+/// Like [`fetch_contents`], but returns `None` if no device can supply them now.
+async fn fetch_contents_in_reach(context: &Context, offer: String) -> Result<Option<ContentsView>, ApiError> {
+    // Closing its own connection abandons the request.
+    let mut local = LocalClient::connect(&context.home).await?;
+    let stalled = tokio::sync::Notify::new();
+    let on_event = |event| {
+        if matches!(event, Event::Progress(progress) if progress.waiting.is_some()) {
+            stalled.notify_one();
+        }
+    };
+    let give_up = async {
+        stalled.notified().await;
+        tokio::time::sleep(LISTING_WAIT).await
+    };
+    tokio::select! {
+        reply = local.request_and_wait(Request::Contents { offer }, on_event) => match reply? {
+            Reply::Contents(contents) => Ok(Some(contents)),
+            other => Err(unexpected_reply_error(&other)),
+        },
+        () = give_up => Ok(None),
+    }
+}
+
 /// Lists the offer's contents and, on a terminal, asks for confirmation. A download already started into the same
 /// folder counts as confirmed.
 async fn confirm_download(
@@ -276,7 +303,18 @@ async fn confirm_download(
     to: &Path,
     allow: Allowed,
 ) -> Result<bool, ApiError> {
-    let contents = fetch_contents(context, local, args.offer.clone()).await?;
+    let asks = !args.yes && std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    let contents = match fetch_contents_in_reach(context, args.offer.clone()).await? {
+        Some(contents) => contents,
+        // A download that waits outlasts a restart, and a listing does not.
+        None if !asks && args.only.is_empty() => return Ok(true),
+        None => {
+            note!(
+                "Waiting for the list of files. If the pool closes first, run this again; that is not needed with --yes and no --only."
+            );
+            fetch_contents(context, local, args.offer.clone()).await?
+        }
+    };
     if contents.begun.as_ref().is_some_and(|begun| begun.to == to) {
         return Ok(true);
     }
@@ -306,7 +344,7 @@ async fn confirm_download(
             if allow.hidden { "" } else { " If any of that is hidden, the offer gets a folder of its own instead." };
         note!("You have a folder {} there: missing files are added to it.{but}", print::sanitize_line(folder));
     }
-    if args.yes || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
+    if !asks {
         return Ok(true);
     }
     let question = format!("Download into {}? [Y/n] ", print::format_path(to));

@@ -91,7 +91,8 @@ impl CloseReason {
 
     /// Returns the error for requests that are still pending: the failure that closed the pool, if any.
     pub fn refusal(&self) -> ApiError {
-        let closed = || ApiError::new(ErrorCode::Unavailable, format!("the pool was closed: {}", self.text));
+        let prefix = if self.text.starts_with("the pool was closed") { "" } else { "the pool was closed: " };
+        let closed = || ApiError::new(ErrorCode::Unavailable, format!("{prefix}{}", self.text));
         self.outcome.clone().err().unwrap_or_else(closed)
     }
 }

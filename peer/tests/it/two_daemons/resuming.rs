@@ -178,3 +178,23 @@ async fn restart_resumes_running_downloads_but_not_stopped_ones() {
     bob.download(&stopped.id, &to).await.unwrap();
     assert_eq!(read_folder_tree(&to).len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn get_that_waits_for_its_first_seeder_outlasts_a_restart() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("letter", "hello")]);
+    let id = ann.send_to(&bob, &["letter"]).await;
+    ann.close().await;
+    bob.wait_for_links(0).await;
+    bob.run_in_terminal(&format!("\"$ROCKPOOL\" --home home get {id} --to in"))
+        .wait_for_text(&["Waiting for the list"])
+        .await;
+    assert!(bob.status().await.downloads.is_empty());
+    let _get = bob.run_in_terminal(&format!("\"$ROCKPOOL\" --home home get {id} --to in --yes"));
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("letter")).await;
+    bob.close().await;
+    bob.reopen(&hub).await;
+    ann.reopen(&hub).await;
+    wait_until(async || fs::read(bob.folder().join("in/letter")).is_ok_and(|bytes| bytes == b"hello")).await;
+}
