@@ -182,7 +182,7 @@ pub(super) async fn download_offer(context: &Context, mut args: GetArgs) -> Resu
     let mut signals = Signals::new()?;
     if !context.json {
         let asked = tokio::select! {
-            asked = confirm_download(context, &mut local, &args, &to, allow) => asked?,
+            asked = confirm_download(context, &mut local, &args, &to, allow) => asked.map_err(not_begun_error)?,
             () = signals.next() => return Err(cancelled_error("stopped before anything was downloaded")),
         };
         if !asked {
@@ -255,6 +255,14 @@ pub(super) async fn run_download(
         Reply::Downloaded(download) => Ok(download),
         other => Err(unexpected_reply_error(&other)),
     }
+}
+
+/// A download that has begun resumes when the pool is opened again, so the user must be able to tell the two apart.
+fn not_begun_error(mut error: ApiError) -> ApiError {
+    if error.code == ErrorCode::Unavailable {
+        error.message += "; this download had not begun, so run the command again";
+    }
+    error
 }
 
 fn cancelled_error(text: &str) -> ApiError {
