@@ -46,6 +46,7 @@ mod pool_daemon;
 mod reuse;
 mod socket;
 mod source_check;
+mod source_sweep;
 mod spare_copies;
 mod start;
 #[doc(hidden)]
@@ -189,6 +190,7 @@ enum LoopEvent {
     Hashed(Box<offers::HashedOffer>),
     /// The files of this device's offers have been checked.
     SourcesChecked(Vec<source_check::CheckedOffer>),
+    SourcesSwept(Vec<source_sweep::SweptSource>),
     CopyChanged(Root, std::sync::Arc<crate::files::Source>),
     /// A range of this content could not be read.
     ReadFailed(

@@ -18,7 +18,7 @@ use super::storage::{OwnOffer, may_serve_in_part};
 use super::{LoopEvent, offers};
 use crate::files::{HashProgress, Source};
 
-/// The number of newest offers whose files are watched. Older ones are checked at the start, and when a read fails.
+/// The number of newest offers whose files are watched. Older ones are checked at the start, by the sweep, and when a read fails.
 const WATCHED_OFFERS: usize = 32;
 /// The files of one offer, and the older paused offers, that a tick looks at on average.
 const FILES_PER_TICK: usize = 5_000;
@@ -81,7 +81,7 @@ impl PoolDaemon {
         self.open.peer().open_offers_of(root).filter_map(|id| self.storage.own_offers.get(&id))
     }
 
-    fn is_served_from_own_files(&self, root: Root) -> bool {
+    pub(super) fn is_served_from_own_files(&self, root: Root) -> bool {
         self.own_offers_of(root).any(|own| self.storage.sources.is_served_from(root, &own.source))
     }
 

@@ -76,6 +76,7 @@ impl PoolDaemon {
         self.take_main_settings();
         self.schedule_checks();
         self.serve_returned_copies();
+        self.sweep_sources();
         if self.open.is_mirror_due() {
             self.update_mirror();
         }
@@ -199,6 +200,7 @@ impl PoolDaemon {
                 self.open.path_found(id, LinkPath { way: way.name().to_owned(), over, address, why: way.why() });
             }
             LoopEvent::Hashed(prepared) => self.on_offer_hashed(*prepared),
+            LoopEvent::SourcesSwept(found) => self.on_sources_swept(found),
             LoopEvent::CopyChanged(root, source) => self.on_copy_changed(root, &source),
             LoopEvent::SourcesChecked(results) => self.on_sources_checked(results),
             LoopEvent::Written(root, ticket, result) => {

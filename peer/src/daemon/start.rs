@@ -96,6 +96,7 @@ pub(super) fn open(
             deferred: Default::default(),
             failed_copies: Default::default(),
             absent_copies: loaded.absent.into(),
+            sweep: Default::default(),
             ticks: 0,
             spools,
             last_check: Some(loaded.last_check),

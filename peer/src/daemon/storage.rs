@@ -61,6 +61,7 @@ pub(super) struct Storage {
     pub(super) failed_copies: BTreeSet<(Root, PathBuf)>,
     /// The downloaded content whose files are missing or changed, in the order in which to look for them again.
     pub(super) absent_copies: VecDeque<Root>,
+    pub(super) sweep: super::source_sweep::SourceSweep,
     pub(super) ticks: usize,
     /// The offered content whose files are due for a check.
     pub(super) unchecked: BTreeSet<Root>,

@@ -4,8 +4,9 @@
 //! tells [`SourceFile::check`] to hash the file again.
 
 use std::cell::Cell;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io;
+use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -155,12 +156,12 @@ impl Source {
 #[derive(Debug)]
 pub struct Sources {
     folder: OutboardFolder,
-    known: RwLock<HashMap<Root, Arc<Source>>>,
+    known: RwLock<BTreeMap<Root, Arc<Source>>>,
 }
 
 impl Sources {
     pub fn new(folder: OutboardFolder) -> Sources {
-        Sources { folder, known: RwLock::new(HashMap::new()) }
+        Sources { folder, known: RwLock::new(BTreeMap::new()) }
     }
 
     /// Returns the on-disk cache of hash trees.
@@ -180,6 +181,11 @@ impl Sources {
 
     pub(crate) fn get(&self, manifest_root: Root) -> Option<Arc<Source>> {
         self.known.read().get(&manifest_root).cloned()
+    }
+
+    pub(crate) fn next_after(&self, last: Option<Root>) -> Option<(Root, Arc<Source>)> {
+        let later = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        self.known.read().range(later).next().map(|(root, source)| (*root, source.clone()))
     }
 
     pub(crate) fn is_served_from(&self, manifest_root: Root, source: &Arc<Source>) -> bool {

@@ -250,3 +250,17 @@ async fn moved_and_copied_files_stay_the_users_through_another_get() {
         assert_eq!(bob.run(&["downloads", "--json"]).await.1.trim(), "[]");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_counts_as_a_copy_only_while_its_files_are_there() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("letter", "hello")]);
+    let id = ann.send_to(&bob, &["letter"]).await;
+    bob.expect(&["get", &id, "--to", "in"], 0, &[]).await;
+    wait_until(async || ann.offers().await[0].seeders == 2).await;
+    for (from, to, copies) in [("in", "away", 1), ("away", "in", 2)] {
+        fs::rename(bob.folder().join(from), bob.folder().join(to)).unwrap();
+        wait_until(async || ann.offers().await[0].seeders == copies).await;
+    }
+}
