@@ -31,7 +31,8 @@ impl Model {
             self.posts[number].shown_to.insert(self.devices[device].person);
         }
         let mailed = sight.messages.iter().filter(|it| it.marks.delivery.as_ref().is_some_and(|it| it.in_mailbox));
-        for number in mailed.filter_map(post_of) {
+        // On another device the mark is only about its edit.
+        for number in mailed.filter(|it| it.from.device_id == self.devices[device].id).filter_map(post_of) {
             if self.has_mailbox && self.posts[number].mailed_to.is_empty() {
                 // What expired during a long absence leaves a gap, which only the author can fill.
                 let is_old = |ms: u64| ms + MAIL_DAYS * DAY_MS < now_ms;

@@ -206,6 +206,14 @@ impl MessageLog {
         message
     }
 
+    /// Returns the edit whose text a message shows.
+    #[doc(hidden)]
+    pub fn latest_edit(&self, directory: &Directory, target: EntryId) -> Option<EntryId> {
+        let edits = self.newest_amendments(target, Kind::Edit);
+        let valid = edits.filter(|id| self.has_body(*id) && self.amends(directory, *id) == Some(target));
+        valid.max_by_key(|id| (self.entry(*id).map(|edit| edit.header.time), *id))
+    }
+
     /// Returns this account's amendments that a new one should replace, but that a fast clock has dated after it.
     pub(crate) fn amendments_dated_after(&self, directory: &Directory, new: &Body) -> Vec<EntryId> {
         let (target, kind) = match new {

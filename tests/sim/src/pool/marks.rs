@@ -97,7 +97,9 @@ impl World {
             return Ok(());
         };
         let mut highest = DeliveryState::Local;
-        for (entry, delivery) in messages.iter().filter_map(|id| peer.log().entry(*id).zip(peer.delivery(*id))) {
+        for &id in messages {
+            let edit = peer.log().latest_edit(peer.directory(), id).filter(|edit| edit.device != id.device);
+            let Some((entry, delivery)) = peer.log().entry(edit.unwrap_or(id)).zip(peer.delivery(id)) else { continue };
             highest = highest.max(delivery.state);
             let state = delivery.state;
             if delivery.devices.is_empty()
@@ -108,7 +110,7 @@ impl World {
             }
             for (device, state) in delivery.devices {
                 let reader = self.people.device_index(device).ok_or("a mark names an unknown device")?;
-                if !self.is_mark_true(pool, &entry, reader, state) {
+                if !self.is_mark_true(pool, id, &entry, reader, state) {
                     return Err(format!("d{author} marks {entry:?} as {state:?} at d{reader}, which did not happen"));
                 }
             }
@@ -138,15 +140,23 @@ impl World {
         }
     }
 
-    fn is_mark_true(&self, pool: u64, entry: &StoredEntry, reader: usize, state: DeliveryState) -> bool {
+    fn is_mark_true(
+        &self,
+        pool: u64,
+        message: EntryId,
+        entry: &StoredEntry,
+        reader: usize,
+        state: DeliveryState,
+    ) -> bool {
         let Some(stored) = self.devices[reader].pool_states.get(&pool) else { return false };
         let body_key = [&entry.id.device.0[..], &entry.id.counter.to_be_bytes()].concat();
         let epoch_key = [b"k".as_slice(), &entry.header.group_epoch.to_be_bytes()].concat();
         let is_inline =
             |disk: &Disk| matches!(entry.body, Body::FileOffer(_)) && disk.contains_entry(&entry.to_wire().body);
+        let may_be_retracted = || [message, entry.id].iter().any(|id| self.may_be_retracted(pool, *id));
         let holds = |disk: &Disk| {
             disk.contains_entry(&entry.to_wire().signature)
-                && (has_record(disk, Table::Bodies, &body_key) || is_inline(disk) || self.may_be_retracted(pool, entry.id))
+                && (has_record(disk, Table::Bodies, &body_key) || is_inline(disk) || may_be_retracted())
                 // A restored cluster can make a device retire a key, which is then stored under a longer name.
                 && (entry.header.group_epoch == 0 || has_record(disk, Table::Ledger, &epoch_key))
         };
@@ -168,7 +178,10 @@ impl World {
     pub(super) fn describe_missing_mark(&self, pool: u64) -> Option<String> {
         let peers = Vec::from_iter(self.peers(pool));
         peers.iter().find_map(|(author, peer)| {
-            own_entries(peer).into_iter().find_map(|id| {
+            let has_own_text = |id: &EntryId| {
+                peer.log().latest_edit(peer.directory(), *id).is_none_or(|edit| edit.device == id.device)
+            };
+            own_entries(peer).into_iter().filter(has_own_text).find_map(|id| {
                 let (message, marked) = (peer.message(id)?, peer.delivery(id).map(|it| it.devices).unwrap_or_default());
                 let (reader, _) = peers.iter().find(|(_, other)| {
                     let device = other.device_id();

@@ -232,15 +232,16 @@ impl Tracker {
 
     // ---- Queries -----------------------------------------------------------------------------------------------------
 
-    /// Returns the delivery of an own message. An edited one has come only as far as its latest edit from this device.
+    /// Returns the delivery of a message whose current text this device wrote. Only that device gets the receipts.
     pub(super) fn delivery(&self, conversation: Conversation<'_>, id: EntryId) -> Option<Delivery> {
         let Conversation { membership, log } = conversation;
         let (directory, me) = (membership.directory(), log.local_device_id());
-        if id.device != me || log.message_written_by(id) != Some(id) || conversation.is_retracted(id) {
+        let edit = log.latest_edit(directory, id);
+        if edit.unwrap_or(id).device != me || log.message_written_by(id) != Some(id) || conversation.is_retracted(id) {
             return None;
         }
-        let edit = log.amendments(id, Kind::Edit).rfind(|edit| edit.device == me && log.has_body(*edit));
         let (latest, to) = (edit.unwrap_or(id).counter, log.whisper_info(id).map(|whisper| whisper.to));
+        let first = if id.device == me { id.counter } else { latest };
         let own_account = directory.member_of(me).map(|member| member.account);
         let is_for_own_account = match to {
             Some(Recipient::Person(account)) => Some(account) == own_account,
@@ -255,11 +256,17 @@ impl Tracker {
         let readers = self.readers.iter().filter(|(it, _)| is_recipient(**it) || !is_own_revoked(conversation, **it));
         let states = readers.map(|(&device, reader)| {
             let has_key = |counter| {
-                log.has_handed_over(EntryId { counter, ..id }, device, reader.confirmed.last_handover.unwrap_or(0))
+                log.has_handed_over(
+                    EntryId { device: me, counter },
+                    device,
+                    reader.confirmed.last_handover.unwrap_or(0),
+                )
             };
             let state_of = |counter| reader.state_of(counter, to.is_some() && !has_key(counter));
-            let state = state_of(id.counter).min(state_of(latest));
-            let is_sure = log.kind(id) != Some(Kind::FileOffer) || reader.confirmed.last_handover.is_some();
+            let state = state_of(first).min(state_of(latest));
+            // A receipt for our edit does not show that the reader has another device's original.
+            let is_sure =
+                id.device == me && (log.kind(id) != Some(Kind::FileOffer) || reader.confirmed.last_handover.is_some());
             (device, if is_recipient(device) && is_sure { state } else { state.min(DeliveryState::Sent) })
         });
         let devices = Vec::from_iter(states.filter(|(_, state)| *state > DeliveryState::Local));
@@ -267,7 +274,7 @@ impl Tracker {
             Some(state) => state,
             // The cluster holds an announcement, but not its edits.
             None if edit.is_none() && conversation.is_announced(id) => DeliveryState::Sent,
-            None => self.mailed.state_of(id.counter).min(self.mailed.state_of(latest)),
+            None => self.mailed.state_of(first).min(self.mailed.state_of(latest)),
         };
         (state > DeliveryState::Local || latest > self.untracked).then_some(Delivery { state, devices })
     }
@@ -275,8 +282,11 @@ impl Tracker {
     /// Returns the own messages that neither another device nor the mailbox is known to have, oldest first.
     pub(super) fn undelivered(&self, conversation: Conversation<'_>) -> Vec<EntryId> {
         let log = conversation.log;
-        let is_local = |id: &EntryId| {
-            self.delivery(conversation, *id).is_some_and(|delivery| delivery.state == DeliveryState::Local)
+        let is_local = |id: &EntryId| match self.delivery(conversation, *id) {
+            Some(delivery) => delivery.state == DeliveryState::Local,
+            None => log
+                .latest_edit(conversation.membership.directory(), *id)
+                .is_some_and(|edit| is_own_revoked(conversation, edit.device)),
         };
         own_messages(log, self.unheld(conversation).counters()).into_iter().filter(is_local).collect()
     }
@@ -342,7 +352,9 @@ impl Tracker {
                 Some(_) => member.devices.iter().any(|it| log.is_whispered_to(directory, *id, it.key.device_id())),
                 None => log.place(*id).is_some_and(|at| at.time.ms >= member.reads_from_ms),
             };
-            let is_kept = |id: &EntryId| conversation.is_announced(*id) && !lost.in_mailbox;
+            let is_kept = |id: &EntryId| {
+                conversation.is_announced(*id) && !lost.in_mailbox && log.latest_edit(directory, *id).is_none()
+            };
             let messages = own_messages(log, lacked()).into_iter().filter(is_for_member);
             stranded.extend(messages.filter(|id| log.has_body(*id) && !conversation.is_retracted(*id) && !is_kept(id)));
             // A fetch from the mailbox causes no receipt, nor does an offer on an earlier release.

@@ -92,6 +92,26 @@ fn message_is_local_then_delivered_then_read_across_restarts_and_edits() {
 }
 
 #[test]
+fn mark_moves_to_the_device_that_wrote_the_latest_edit() {
+    for write in [whisper_to_bob, |world: &mut World| say(world, "at six")] {
+        let mut world = pool(&[1, 2, 1], &[ANN, BOB, CAT]);
+        let id = write(&mut world);
+        let edit = |text: &str| Command::Edit(Edit { target: id, text: text.into() });
+        let marks = |world: &World| [ANN, CAT].map(|node| world.peer(node).delivery(id).map(|it| it.state));
+        run_only(&mut world, &[CAT]);
+        world.submit_command(CAT, edit("at seven"));
+        world.run_for(SECOND_US);
+        assert_eq!(world.peer(CAT).undelivered(), [id]);
+
+        run_only(&mut world, &[ANN, CAT]);
+        assert_eq!((marks(&world), world.peer(CAT).undelivered()), ([None, Some(Sent)], vec![]));
+        append(&mut world, edit("at eight"));
+        run_only(&mut world, &[ANN, BOB, CAT]);
+        assert_eq!(marks(&world), [Some(Delivered), None]);
+    }
+}
+
+#[test]
 fn retraction_is_undelivered_until_a_reader_has_it_unless_its_message_never_left() {
     let mut world = pool(&[1, 2], &[ANN, BOB]);
     let sent = say(&mut world, "sent");
