@@ -80,6 +80,15 @@ pub enum TimelineItem {
 }
 
 impl TimelineItem {
+    /// Returns the time that is shown with the item.
+    #[doc(hidden)]
+    pub fn at_ms(&self) -> u64 {
+        match self {
+            TimelineItem::Message(message) => message.at_ms,
+            TimelineItem::Offer(past) => past.at_ms,
+        }
+    }
+
     /// Returns the message id.
     pub fn id(&self) -> &str {
         match self {

@@ -89,12 +89,7 @@ impl<'a> Timeline<'a> {
             TimelineStart::Before(id) => Box::new(self.before(Some(place(id)?))),
             TimelineStart::At(id) => Box::new(self.since(place(id)?)),
             TimelineStart::After(id) => Box::new(self.since(place(id)?).skip(1)),
-            &TimelineStart::SinceMs(ms) => {
-                let id = EntryId { device: DeviceId([0; DeviceId::LENGTH]), counter: 0 };
-                // One fast clock makes all entries sort later than they are dated.
-                let is_earlier = move |id: &EntryId| self.shown_ms(*id) < Some(ms);
-                Box::new(self.since(OrderKey { time: HybridTime { ms, counter: 0 }, id }).skip_while(is_earlier))
-            }
+            &TimelineStart::SinceMs(ms) => Box::new(self.since_time(ms)),
         };
         let item = |id| if only_offers { self.offer(id).map(TimelineItem::Offer) } else { self.item(id) };
         let mut items = view::first_that_fit(ids.filter_map(item).take(limit.min(PAGE_ITEMS_MAX)));
@@ -161,8 +156,11 @@ impl<'a> Timeline<'a> {
     }
 
     fn find(self, text: &str) -> Result<Option<OrderKey>, ApiError> {
-        let id = find_shown_message(self.peer, text)?;
-        Ok(self.recent.items.get(&id).map(|(place, _)| *place).or_else(|| self.peer.log().place(id)))
+        Ok(self.place(find_shown_message(self.peer, text)?))
+    }
+
+    fn place(self, id: EntryId) -> Option<OrderKey> {
+        self.recent.items.get(&id).map(|(place, _)| *place).or_else(|| self.peer.log().place(id))
     }
 
     fn before(self, end: Option<OrderKey>) -> impl Iterator<Item = EntryId> + use<'a> {
@@ -172,6 +170,16 @@ impl<'a> Timeline<'a> {
 
     fn since(self, start: OrderKey) -> impl Iterator<Item = EntryId> + use<'a> {
         self.merge(self.peer.log().since(start), self.recent.order.range(start..).copied(), OrderKey::lt)
+    }
+
+    /// Starts where the shown dates reach `ms`. After a wrong clock, entries sort later or earlier than they are dated.
+    fn since_time(self, ms: u64) -> impl Iterator<Item = EntryId> + use<'a> {
+        let id = EntryId { device: DeviceId([0; DeviceId::LENGTH]), counter: 0 };
+        let place = OrderKey { time: HybridTime { ms, counter: 0 }, id };
+        let is_earlier = move |id: &EntryId| self.item(*id).map(|item| item.at_ms() < ms);
+        let first = self.before(Some(place)).take_while(|id| is_earlier(id) != Some(true)).last();
+        self.since(first.and_then(|id| self.place(id)).unwrap_or(place))
+            .skip_while(move |id| is_earlier(id) != Some(false))
     }
 
     fn merge(
@@ -226,14 +234,5 @@ impl<'a> Timeline<'a> {
             .offer(id)
             .filter(|_| !self.recent.hidden.contains(&id) && offer_versions::is_shown(self.peer, id))?;
         Some(offer_versions::past_offer(self.peer, id, offer, self.now_ms))
-    }
-
-    fn shown_ms(self, id: EntryId) -> Option<u64> {
-        match self.recent_item(id) {
-            Some(TimelineItem::Message(MessageView { at_ms, .. }) | TimelineItem::Offer(PastOffer { at_ms, .. })) => {
-                Some(*at_ms)
-            }
-            None => self.peer.log().entry(id).map(|entry| entry.shown_ms(self.now_ms)),
-        }
     }
 }

@@ -312,6 +312,15 @@ impl Play<'_> {
         let Answer::Timeline(items) = self.world.query(device, &query)? else { bail!("another kind of answer") };
         let ids = items.iter().filter(|it| matches!(it, TimelineItem::Message(_))).map(TimelineItem::id);
         ensure!(ids.eq(self.sights[&device].messages.iter().map(|it| &it.id)), "rule 4: d{device} has two histories");
+        for ms in BTreeSet::from_iter(items.iter().map(TimelineItem::at_ms)) {
+            let query = Query::Timeline { start: TimelineStart::SinceMs(ms), limit: 1, only_offers: false };
+            let Answer::Timeline(page) = self.world.query(device, &query)? else { bail!("another kind of answer") };
+            let before = items.iter().take_while(|it| page.iter().all(|first| first.id() != it.id())).last();
+            ensure!(
+                before.is_none_or(|it| it.at_ms() < ms) && page.iter().all(|it| it.at_ms() >= ms),
+                "rule 4: d{device} goes to the wrong place for the time {ms}"
+            );
+        }
         let (mut found, mut next) = (Vec::new(), None);
         while let Some(Reply::Found { messages, before: before @ Some(_) }) =
             self.query(device, json!({ "kind": "search", "words": [], "before": next }))?
