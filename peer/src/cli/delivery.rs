@@ -51,13 +51,16 @@ fn switch_parser() -> impl TypedValueParser<Value = bool> {
 pub(super) async fn privacy(context: &Context, args: &PrivacyArgs) -> Result<(), ApiError> {
     // An open pool knows the cluster's time. One of an earlier release may not know the request.
     let (read_marks, typing) = (args.read_marks, args.typing);
-    if let Ok(Some(mut local)) = LocalClient::try_connect(&context.home).await
-        && let Err(error) = local.request_and_wait(Request::Privacy { read_marks, typing }, drop).await
-        && error.code == crate::api::ErrorCode::Disk
-    {
-        return Err(error);
-    }
-    context.print(&context.home.change_privacy(read_marks, typing)?, |settings| {
+    let reply = match LocalClient::try_connect(&context.home).await {
+        Ok(Some(mut local)) => Some(local.request_and_wait(Request::Privacy { read_marks, typing }, drop).await),
+        _ => None,
+    };
+    let settings = match reply {
+        Some(Ok(Reply::Privacy(settings))) => settings,
+        Some(Err(error)) if error.code == crate::api::ErrorCode::Disk => return Err(error),
+        _ => context.home.change_privacy(read_marks, typing)?,
+    };
+    context.print(&settings, |settings| {
         let word = |is_on| if is_on { "on" } else { "off" };
         say!("read marks  {}\ntyping      {}", word(settings.read_marks), word(settings.typing));
     });

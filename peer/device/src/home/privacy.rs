@@ -45,7 +45,7 @@ impl Home {
         let settings =
             PrivacySettings { read_marks: read_marks.unwrap_or(old.read_marks), typing: typing.unwrap_or(old.typing) };
         if settings != old {
-            self.change_shared_settings(now_ms, || self.save_privacy(settings))?;
+            self.change_shared_settings(now_ms, (settings, self.ignored_people()?), || self.save_privacy(settings))?;
         }
         Ok(settings)
     }

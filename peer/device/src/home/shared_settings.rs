@@ -8,6 +8,7 @@ use rockpool_peer_core::{Setting, Settings};
 use serde::{Deserialize, Serialize};
 
 use super::Home;
+use super::ignored::IgnoredPeople;
 use crate::api::{ApiError, PrivacySettings};
 
 const FILE_NAME: &str = "shared-settings.json";
@@ -16,7 +17,7 @@ const TYPING: &str = "typing";
 const OFF: &str = "off";
 
 /// The version and value of each setting that was ever changed. The empty value is the default.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct Changes {
     settings: BTreeMap<String, (u64, String)>,
 }
@@ -35,30 +36,44 @@ impl Home {
         Ok(settings)
     }
 
-    /// Runs a change of the user's, and records what it has changed.
+    /// Records a change of the user's, and then has `save` store it. In this order a failure changes no setting.
     pub(crate) fn change_shared_settings(
         &self,
         now_ms: u64,
-        change: impl FnOnce() -> Result<(), ApiError>,
+        (privacy, people): (PrivacySettings, IgnoredPeople),
+        save: impl FnOnce() -> Result<(), ApiError>,
     ) -> Result<(), ApiError> {
-        let (before, privacy, people) = (self.settings_in_force()?, self.privacy()?, self.ignored_people()?);
-        change()?;
-        let (after, mut changes) = (self.settings_in_force()?, self.changes());
+        let (before, after, recorded) = (self.settings_in_force()?, values_of(privacy, people), self.changes());
+        let mut changes = recorded.clone();
         for name in before.keys().chain(after.keys()).filter(|name| before.get(*name) != after.get(*name)) {
             let known = changes.settings.entry(name.clone()).or_default();
             *known = (now_ms.max(known.0.saturating_add(1)), after.get(name).cloned().unwrap_or_default());
         }
-        // Without its record, the change would last only until another device is met.
-        self.write_versioned(FILE_NAME, changes)
-            .inspect_err(|_| _ = (self.save_privacy(privacy), self.save_ignored_people(people)))
+        self.write_versioned(FILE_NAME, changes)?;
+        save().inspect_err(|_| _ = self.write_versioned(FILE_NAME, recorded))
     }
 
     /// Applies the settings that are newer than this device's. Returns whether there were any.
     pub(crate) fn merge_shared_settings(&self, theirs: &Settings) -> Result<bool, ApiError> {
+        let Some((privacy, people, changes)) = self.merged(theirs)? else { return Ok(false) };
+        self.save_privacy(privacy)?;
+        self.save_ignored_people(people)?;
+        self.write_versioned(FILE_NAME, changes).map(|()| true)
+    }
+
+    /// Returns what [`Home::merge_shared_settings`] would store, if anything.
+    pub(crate) fn preview_merge(
+        &self,
+        theirs: &Settings,
+    ) -> Result<Option<(PrivacySettings, IgnoredPeople)>, ApiError> {
+        Ok(self.merged(theirs)?.map(|(privacy, people, _)| (privacy, people)))
+    }
+
+    fn merged(&self, theirs: &Settings) -> Result<Option<(PrivacySettings, IgnoredPeople, Changes)>, ApiError> {
         let (ours, mut changes) = (self.shared_settings()?, self.changes());
         let newer = Vec::from_iter(theirs.iter().filter(|(name, setting)| ours.get(*name) < Some(setting)));
         if newer.is_empty() {
-            return Ok(false);
+            return Ok(None);
         }
         let (mut privacy, mut people) = (self.privacy()?, self.ignored_people()?);
         for (name, Setting { version, value }) in newer {
@@ -73,9 +88,7 @@ impl Home {
             changes.settings.insert(name.clone(), (*version, value.clone()));
         }
         [&mut people.blocked, &mut people.muted].into_iter().for_each(|list| list.retain(|_, name| !name.is_empty()));
-        self.save_privacy(privacy)?;
-        self.save_ignored_people(people)?;
-        self.write_versioned(FILE_NAME, changes).map(|()| true)
+        Ok(Some((privacy, people, changes)))
     }
 
     /// Encodes the privacy settings and as many blocks and mutes as fit, newest first. Padding hides whether there are any.
@@ -105,14 +118,20 @@ impl Home {
         self.read_versioned(FILE_NAME).unwrap_or_default()
     }
 
-    /// Returns the values that differ from the defaults.
     fn settings_in_force(&self) -> Result<BTreeMap<String, String>, ApiError> {
-        let (PrivacySettings { read_marks, typing }, people) = (self.privacy()?, self.ignored_people()?);
-        let switches = [(READ_MARKS, read_marks), (TYPING, typing)].into_iter().filter(|(_, is_on)| !is_on);
-        let mut values = BTreeMap::from_iter(switches.map(|(name, _)| (name.to_owned(), OFF.to_owned())));
-        for (list, people) in [("blocked", people.blocked), ("muted", people.muted)] {
-            values.extend(people.into_iter().map(|(account, name)| (format!("{list}/{account}"), name)));
-        }
-        Ok(values)
+        Ok(values_of(self.privacy()?, self.ignored_people()?))
     }
+}
+
+/// Returns the values that differ from the defaults.
+fn values_of(
+    PrivacySettings { read_marks, typing }: PrivacySettings,
+    people: IgnoredPeople,
+) -> BTreeMap<String, String> {
+    let switches = [(READ_MARKS, read_marks), (TYPING, typing)].into_iter().filter(|(_, is_on)| !is_on);
+    let mut values = BTreeMap::from_iter(switches.map(|(name, _)| (name.to_owned(), OFF.to_owned())));
+    for (list, people) in [("blocked", people.blocked), ("muted", people.muted)] {
+        values.extend(people.into_iter().map(|(account, name)| (format!("{list}/{account}"), name)));
+    }
+    values
 }

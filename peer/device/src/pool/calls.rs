@@ -85,8 +85,7 @@ impl OpenPool {
             Request::Typing { active } => self.announce_typing(active, caller),
             Request::Activity => self.watch_activity(caller),
             Request::Privacy { read_marks, typing } => {
-                let now_ms = self.shared_now_ms();
-                caller.answer(self.home.change_privacy_at(now_ms, read_marks, typing).map(Reply::Privacy));
+                caller.answer(self.change_privacy(read_marks, typing).map(Reply::Privacy));
                 self.share_settings();
             }
             Request::Whispers { with, limit, before } => {

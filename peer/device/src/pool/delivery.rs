@@ -20,8 +20,7 @@ const RECEIPTS_PER_REPLY_MAX: usize = 1_000;
 
 impl OpenPool {
     pub(super) fn mark_read(&mut self, message: &str, whispers_with: Option<&str>, caller: Caller) {
-        match self.home.privacy().and_then(|it| Ok((it.read_marks, read_target(self.peer(), message, whispers_with)?)))
-        {
+        match self.privacy().and_then(|it| Ok((it.read_marks, read_target(self.peer(), message, whispers_with)?))) {
             Ok((true, (None, last))) => self.submit(Command::MarkRead(last), caller),
             Ok((true, (Some(with), last))) => self.submit(Command::MarkWhispersRead { with, last }, caller),
             Ok((false, (with, last))) => {
@@ -34,7 +33,7 @@ impl OpenPool {
     }
 
     pub(super) fn announce_typing(&mut self, active: bool, caller: Caller) {
-        match self.home.privacy() {
+        match self.privacy() {
             Ok(settings) if settings.typing => self.submit(Command::Typing(active), caller),
             other => caller.answer(other.map(|_| Reply::Done)),
         }
@@ -118,7 +117,9 @@ pub(super) fn receipts(peer: &Peer, message: &str) -> Result<Reply, ApiError> {
     let Some(delivery) = peer.delivery(id) else {
         let why = match peer.message(id).or_else(|| peer.offer_as_message(id)) {
             None => format!("there is no message {message}"),
-            Some(_) if id.device != peer.device_id() => "only the device that wrote a message knows who has it".into(),
+            Some(_) if peer.log().latest_edit(peer.directory(), id).unwrap_or(id).device != peer.device_id() => {
+                "only the device that wrote a message's current text knows who has it".into()
+            }
             Some(_) => "this message is older than delivery marks, and no device has confirmed it since".into(),
         };
         return Err(ApiError::new(ErrorCode::NotFound, why));

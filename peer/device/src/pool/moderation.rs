@@ -26,7 +26,7 @@ impl OpenPool {
     }
 
     pub(super) fn moderation_reply(&self) -> Result<Reply, ApiError> {
-        let (people, peer) = (self.home.ignored_people()?, self.peer());
+        let (people, peer) = (self.ignored_people()?, self.peer());
         let names = |people: People| {
             let mut names = Vec::from_iter(people.into_values());
             names.sort();
@@ -45,10 +45,13 @@ impl OpenPool {
         person: &str,
         on: bool,
     ) -> Result<(), ApiError> {
+        self.store_received_settings()?;
         let mut people = self.home.ignored_people()?;
         change_list(self.peer(), list(&mut people), person.trim().trim_start_matches('@'), on)?;
         let now_ms = self.shared_now_ms();
-        self.home.change_shared_settings(now_ms, || self.home.save_ignored_people(people))?;
+        self.home.change_shared_settings(now_ms, (self.home.privacy()?, people.clone()), || {
+            self.home.save_ignored_people(people)
+        })?;
         self.share_settings();
         self.apply_ignored()
     }

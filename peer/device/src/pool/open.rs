@@ -126,6 +126,7 @@ pub struct OpenPool {
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
     pub(super) followed: Followed,
     late_revision: u64,
+    pub(super) unstored_settings: Option<super::shared_settings::UnstoredSettings>,
     catch_up: Interval,
     ending: Option<CloseReason>,
     /// Until when a requested close waits for the mailbox.
@@ -201,6 +202,7 @@ impl OpenPool {
             offer_roots: BTreeMap::new(),
             followed,
             late_revision: 0,
+            unstored_settings: None,
             catch_up,
             ending: None,
             flush_until: None,

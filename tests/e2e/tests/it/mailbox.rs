@@ -327,6 +327,26 @@ fn privacy_setting_that_cannot_be_recorded_is_not_changed() -> Result<()> {
 }
 
 #[test]
+fn settings_from_another_device_hold_while_they_cannot_be_stored() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let (ann, phone) = (&fixture.people[0], Device::new(fixture.folder.path(), "phone", &fixture.node.address()?)?);
+    phone.link(ann)?;
+    let (open, _at_phone) = (ann.open(POOL)?, phone.open(POOL)?);
+    let obstacle = ann.home.join(format!("privacy.{}.new", open.process.pid()));
+    std::fs::create_dir(&obstacle)?;
+    phone.must(&["privacy", "--read-marks", "off"])?;
+    phone.must(&["block", "bob"])?;
+    wait_until("the block", DEADLINE, || (ann.must(&["block"]).ok()?["blocked"][0] == "bob").then_some(()))?;
+    assert_eq!(ann.must(&["privacy"])?["read_marks"], false);
+    assert!(!ann.home.join("privacy.json").exists());
+    std::fs::remove_dir(obstacle)?;
+    wait_until("the stored setting", DEADLINE, || {
+        ann.must(&["privacy"]).ok()?;
+        ann.home.join("privacy.json").exists().then_some(())
+    })
+}
+
+#[test]
 fn mirror_counts_a_damaged_copy_as_lacking_until_its_author_is_unblocked() -> Result<()> {
     let fixture = Fixture::new("off", &[])?;
     let ([ann, bob, _], docs) = (&fixture.people, fixture.folder.path().join("docs"));
