@@ -15,9 +15,15 @@ const ABOUT = t(
 );
 
 export function Mirror(): JSX.Element {
-  const { device, attempt } = useApp();
+  const { device, attempt, confirm } = useApp();
   const [mirror, setMirror] = createSignal<MirrorView>();
-  const setLimit = (disk_bytes: number) => device.ask("mirror", { disk_bytes }).then(setMirror);
+  async function setLimit(disk_bytes: number): Promise<void> {
+    const question = disk_bytes
+      ? t("Delete the kept files that no longer fit? They may be the last copies.")
+      : t("Delete the files that this device keeps for the others?");
+    if (disk_bytes >= (mirror()?.used_bytes ?? 0) || (await confirm(question, t("Delete them"))))
+      setMirror(await device.ask("mirror", { disk_bytes }));
+  }
   const load = () => void device.ask("mirror", {}).then(setMirror, () => undefined);
   onMount(load);
   const timer = setInterval(load, POLL_MS);

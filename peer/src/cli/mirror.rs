@@ -36,7 +36,7 @@ pub(super) struct MirrorArgs {
     #[arg(long, conflicts_with = "disk")]
     off: bool,
     /// Do not ask on a terminal before deleting what may be last copies
-    #[arg(long, requires = "off")]
+    #[arg(long)]
     yes: bool,
 }
 
@@ -80,8 +80,9 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
         Err(error) => return Err(error.clone()),
     };
     let name = print::sanitize_line(&name);
-    if args.off && !args.yes && !context.json {
-        confirm_last_copies(context, &id.to_string()).await?;
+    let is_lowered = args.disk.zip(home.mirror_limit(id).ok().flatten()).is_some_and(|(new, old)| new < old.get());
+    if (args.off || is_lowered) && !args.yes {
+        confirm_last_copies(context, &id.to_string(), args.disk).await?;
     }
     let change = if args.off { Some(0) } else { args.disk };
     if let Some(disk_bytes) = change {
@@ -128,11 +129,18 @@ async fn configure(context: &Context, args: MirrorArgs) -> Result<(), ApiError> 
     Ok(())
 }
 
-async fn confirm_last_copies(context: &Context, pool_id: &str) -> Result<(), ApiError> {
+/// Asks before the mirror ends, or shrinks to `limit`.
+async fn confirm_last_copies(context: &Context, pool_id: &str, limit: Option<u64>) -> Result<(), ApiError> {
     let folders =
         context.home.mirror_path(pool_id).read_dir().into_iter().flatten().flatten().filter(|it| it.path().is_dir());
     let mut last = std::collections::BTreeSet::from_iter(folders.flat_map(|it| it.file_name().into_string()));
     if let Some(mut local) = connect_if_open(context, pool_id).await? {
+        if let Some(limit) = limit
+            && let Reply::Mirror(mirror) = local.request_and_wait(Request::Mirror { disk_bytes: None }, drop).await?
+            && mirror.used_bytes <= limit
+        {
+            return Ok(());
+        }
         let all = super::downloads::fetch_all_downloads(&mut local).await?;
         all.iter().filter(|it| it.seeders > 1).for_each(|it| _ = last.remove(&it.offer));
     }
@@ -140,7 +148,8 @@ async fn confirm_last_copies(context: &Context, pool_id: &str) -> Result<(), Api
         return Ok(());
     }
     note!("Warning: no other reachable device has {} of the mirrored offers", last.len());
-    super::confirm::confirm(context, "Delete them?", !super::confirm::is_typed())
+    let question = if limit.is_some() { "Delete those that no longer fit?" } else { "Delete them?" };
+    super::confirm::confirm(context, question, context.json || !super::confirm::is_typed())
 }
 
 /// Connects to the daemon if it has this pool open.

@@ -11,8 +11,8 @@ const DISK_FULL_ADVICE: &str = "What has arrived is kept: make room, then get it
 pub enum DiskError {
     /// The check for free space before the download failed.
     #[error(
-        "the disk is full: {needed_bytes} more bytes are needed in {}. It has {free_bytes} free, of which \
-         {reserve_bytes} stay free for other programs. {DISK_FULL_ADVICE}",
+        "the disk is full: {needed_bytes} more bytes are needed in {}. It has {free_bytes} free, and \
+         {reserve_bytes} must stay free for other programs. {DISK_FULL_ADVICE}",
         folder.display()
     )]
     Full {

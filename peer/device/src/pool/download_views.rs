@@ -38,6 +38,11 @@ pub(super) fn partial(Destination { folder, hidden, executable }: Destination) -
     PartialDownloadView { to: folder, allow: Allowed { hidden, executable } }
 }
 
+pub(super) fn mirror_busy_error(folder: &std::path::Path) -> ApiError {
+    let text = format!("the mirror is still fetching it: wait for that. What has arrived is in {}", folder.display());
+    ApiError::new(ErrorCode::Invalid, text)
+}
+
 pub(super) fn error(error: RequestError<ApiError>) -> ApiError {
     use ErrorCode::{Ambiguous, Cancelled, Disk, Invalid, NotFound};
     match error {

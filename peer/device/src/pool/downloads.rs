@@ -411,6 +411,9 @@ impl Downloads {
             Ok(request) => {
                 if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request {
                     let picks_files = matches!(&request, Request::GetWith { options, .. } if !options.only.is_empty());
+                    if picks_files {
+                        self.pause_stalled_mirror(open, offer.root);
+                    }
                     self.before_get(open, offer.root, &destination.folder, picks_files);
                 }
                 self.last_request += 1;
@@ -538,7 +541,14 @@ impl Downloads {
                 ManagerOutput::Peer(input) => open.input(input),
                 ManagerOutput::Answer(request, answer) => {
                     let is_local = matches!(&answer, Err(RequestError::Driver(it)) if it.code == ErrorCode::Invalid);
-                    let answer = answer.map_err(download_views::error);
+                    let answer = answer.map_err(|error| match error {
+                        RequestError::OtherFolder(to)
+                            if open.mirror.as_ref().is_some_and(|it| it.has_subfolder(&to)) =>
+                        {
+                            download_views::mirror_busy_error(&to)
+                        }
+                        other => download_views::error(other),
+                    });
                     if let Err(error) = &answer
                         && (is_local || error.code == ErrorCode::Disk)
                         && self.callers.get(&request).is_some_and(Caller::is_nobody)

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -86,9 +86,13 @@ impl Mirror {
         (self.on_disk.contains(&root) && !self.unfinished.contains(&root)).then(|| self.folder_of(root))
     }
 
-    /// Compares only `mirror/POOL`, since several paths may lead to the home.
     pub(super) fn contains(&self, record: &DownloadRecord) -> bool {
-        record.destination.folder.iter().rev().skip(1).take(2).eq(self.folder.iter().rev().take(2))
+        self.has_subfolder(&record.destination.folder)
+    }
+
+    /// Compares only `mirror/POOL`, since several paths may lead to the home.
+    pub(super) fn has_subfolder(&self, folder: &Path) -> bool {
+        folder.iter().rev().skip(1).take(2).eq(self.folder.iter().rev().take(2))
     }
 
     /// Returns the requests that bring the downloads in line with the open offers and the limit. An offer in `awaited`

@@ -102,3 +102,61 @@ fn a_restored_mirror_fills_its_own_folder_and_leaves_the_old_homes_alone() -> Re
     assert!(old.is_file());
     Ok(())
 }
+
+/// Runs `check` on a mirror that has the only copy of `docs/y`, and has lost `docs/x`. Its sender is away.
+fn with_damaged_mirror(check: impl FnOnce(&Device, &Device, &std::path::Path) -> Result<()>) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (cluster, docs) = (Cluster::start(folder.path(), 1)?, folder.path().join("docs"));
+    let device = |name| Device::new(folder.path(), name, &cluster.address()?);
+    let (Closing(server), laptop) = (&Closing(device("server")?), device("laptop")?);
+    server.sign_up("ann", "Ann", "correct horse battery staple")?;
+    laptop.link(server)?;
+    server.must(&["pool", "create", "reef"])?;
+    let (mirror, _at_laptop) = (server.must(&["mirror", "reef", "--disk", "1MB"])?, laptop.open("reef")?);
+    std::fs::create_dir(&docs)?;
+    ["x", "y"].iter().try_for_each(|name| std::fs::write(docs.join(name), name))?;
+    let sent = laptop.must(&["send", docs.to_str().context("UTF-8")?])?;
+    wait_for_one(server, "offers")?;
+    laptop.must(&["close", "--yes"])?;
+    server.must(&["close", "--yes"])?;
+    let (folders, id) = mirror["folder"].as_str().zip(sent["id"].as_str()).context("a folder and an id")?;
+    std::fs::remove_file(format!("{folders}/{id}/docs/x"))?;
+    server.must(&["mirror", "reef", "--disk", "1MB"])?;
+    let is_waiting = || server.must(&["downloads"]).ok()?.to_string().contains("waiting").then_some(());
+    wait_until("the repair", DEADLINE, is_waiting)?;
+    check(server, &laptop, folder.path())
+}
+
+fn wait_for_one(device: &Device, count: &str) -> Result<()> {
+    wait_until(count, DEADLINE, || (device.must(&["mirror", "reef"]).ok()?[count] == 1).then_some(()))
+}
+
+#[test]
+fn intact_file_is_picked_from_a_damaged_mirror_whose_repair_then_goes_on() -> Result<()> {
+    with_damaged_mirror(|server, laptop, folder| {
+        for to in ["one", "two"].map(|name| folder.join(name)) {
+            server.must(&["get", "docs/", "--only", "y", "--yes", "--to", &to.to_string_lossy()])?;
+            assert_eq!(std::fs::read(to.join("docs/y"))?, b"y");
+            wait_for_one(server, "fetching")?;
+        }
+        let _open = laptop.open("reef")?;
+        wait_for_one(server, "offers")
+    })
+}
+
+#[test]
+fn lower_limit_warns_of_last_copies_before_and_after() -> Result<()> {
+    with_damaged_mirror(|server, _, _| {
+        let printed = |args: &[&str]| -> Result<String> {
+            let output = server.command(args)?.output()?;
+            Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
+        };
+        assert!(!printed(&["mirror", "reef", "--disk", "500kB"])?.contains("Warning"));
+        let mut shown = printed(&["mirror", "reef", "--disk", "5kB"])?;
+        assert!(shown.contains("no other reachable device has 1"), "{shown}");
+        wait_until("the warning", DEADLINE, || {
+            shown += &printed(&["status"]).ok()?;
+            shown.contains("the mirror is full").then_some(())
+        })
+    })
+}

@@ -36,7 +36,9 @@ impl Downloads {
     pub(super) fn recall_manifest(&self, open: &mut OpenPool, offer: EntryId, root: Root) {
         let is_same = |it: &&DownloadRecord| !it.whispered || it.offer == Some(offer);
         let earlier = self.earlier_copies(root).chain(self.manager.record(root)).filter(is_same);
-        if let Some(manifest) = earlier.filter_map(DownloadRecord::whole_copy).last().cloned() {
+        let is_public = open.peer().log().whisper_info(offer).is_none();
+        let mirrored = open.mirror.as_ref().filter(|_| is_public).and_then(|it| it.manifests.get(&root));
+        if let Some(manifest) = earlier.filter_map(DownloadRecord::whole_copy).last().or(mirrored).cloned() {
             open.submit(Command::Transfer(TransferCommand::RecallManifest(offer, manifest)), Caller::nobody());
         }
     }

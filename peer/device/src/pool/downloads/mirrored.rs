@@ -32,15 +32,25 @@ impl Downloads {
             }
             if let Request::Retire(root) = request {
                 let (peer, is_whole) = (open.peer(), open.peer().serves_download(root));
-                drops_last_copy |=
-                    is_whole && peer.open_offers_of(root).next().is_some() && peer.seeders_in_reach(root) < 2;
+                let has_files = is_whole || open.mirror.as_ref().is_some_and(|it| it.on_disk.contains(&root));
+                drops_last_copy |= has_files
+                    && peer.open_offers_of(root).next().is_some()
+                    && peer.seeders_in_reach(root) <= usize::from(is_whole);
             }
             self.request(open, Ok(request), Caller::nobody());
         }
         if drops_last_copy {
-            let text =
-                "the mirror is full, and files that no other reachable device has go to the trash. See: rockpool trash";
+            let text = "the mirror is full, and files that no other reachable device has go to the trash, as far as \
+                they fit there. See: rockpool trash";
             open.warn(text.to_owned());
+        }
+    }
+
+    /// Pauses the mirror's download if it has no source, so that the user can pick files from what it has.
+    pub(super) fn pause_stalled_mirror(&mut self, open: &OpenPool, root: Root) {
+        let is_mirrored = self.manager.record(root).is_some_and(|it| open.is_mirrored(it));
+        if is_mirrored && self.manager.running().any(|it| it == root) && open.peer().seeders_in_reach(root) == 0 {
+            self.cancel(open, root.to_string(), false, Caller::nobody());
         }
     }
 
