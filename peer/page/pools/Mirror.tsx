@@ -21,7 +21,7 @@ export function Mirror(): JSX.Element {
     const question = disk_bytes
       ? t("Delete the kept files that no longer fit? They may be the last copies.")
       : t("Delete the files that this device keeps for the others?");
-    if (disk_bytes >= (mirror()?.used_bytes ?? 0) || (await confirm(question, t("Delete them"))))
+    if (disk_bytes > (mirror()?.used_bytes ?? 0) || (await confirm(question, t("Delete them"))))
       setMirror(await device.ask("mirror", { disk_bytes }));
   }
   const load = () => void device.ask("mirror", {}).then(setMirror, () => undefined);
