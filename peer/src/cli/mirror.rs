@@ -144,10 +144,16 @@ async fn confirm_last_copies(context: &Context, pool_id: &str, limit: Option<u64
         let all = super::downloads::fetch_all_downloads(&mut local).await?;
         all.iter().filter(|it| it.seeders > 1).for_each(|it| _ = last.remove(&it.offer));
     }
-    if last.is_empty() {
+    let trashed = context.home.trash().items_from(&context.home.mirror_path(pool_id)).map_or(0, Iterator::count);
+    if last.is_empty() && trashed == 0 {
         return Ok(());
     }
-    note!("Warning: no other reachable device has {} of the mirrored offers", last.len());
+    if !last.is_empty() {
+        note!("Warning: no other reachable device has {} of the mirrored offers", last.len());
+    }
+    if trashed > 0 {
+        note!("Warning: the trash has {trashed} of the mirror's earlier offers, which may be last copies");
+    }
     let question = if limit.is_some() { "Delete those that no longer fit?" } else { "Delete them?" };
     super::confirm::confirm(context, question, context.json || !super::confirm::is_typed())
 }

@@ -152,10 +152,11 @@ impl Trash {
 
     /// Deletes the items that came from `folder` or from below it.
     pub(crate) fn delete_from(&self, folder: &Path) -> io::Result<()> {
-        self.items()?
-            .iter()
-            .filter(|item| Path::new(&item.from).starts_with(folder))
-            .try_for_each(|item| self.delete(item.number))
+        self.items_from(folder)?.try_for_each(|item| self.delete(item.number))
+    }
+
+    pub(crate) fn items_from(&self, folder: &Path) -> io::Result<impl Iterator<Item = TrashItem>> {
+        Ok(self.items()?.into_iter().filter(move |item| Path::new(&item.from).starts_with(folder)))
     }
 
     fn item_path(&self, number: u64) -> PathBuf {

@@ -374,6 +374,12 @@ impl Peer {
         self.transfers.downloads.is_waiting(root)
     }
 
+    /// Returns whether a download in progress has finished the item at this position of its manifest.
+    #[doc(hidden)]
+    pub fn download_has_item(&self, root: Root, position: u32) -> bool {
+        self.transfers.downloads.has_item(root, position)
+    }
+
     /// Returns the files of a download that a reachable seeder has failed to read, by manifest position.
     #[doc(hidden)]
     pub fn unreadable_files(&self, id: DownloadId) -> BTreeSet<u32> {

@@ -411,9 +411,6 @@ impl Downloads {
             Ok(request) => {
                 if let Request::Get { offer, destination } | Request::GetWith { offer, destination, .. } = &request {
                     let picks_files = matches!(&request, Request::GetWith { options, .. } if !options.only.is_empty());
-                    if picks_files {
-                        self.pause_stalled_mirror(open, offer.root);
-                    }
                     self.before_get(open, offer.root, &destination.folder, picks_files);
                 }
                 self.last_request += 1;
@@ -591,6 +588,11 @@ impl Downloads {
             }
             (Some(ManifestUse::Get { offer, destination, options }), Ok(Answer::Manifest { manifest, .. })) => {
                 let checked = file_lists::picked_files(&manifest, &options.only);
+                if let Ok(files) = &checked
+                    && files.iter().all(|(position, _)| open.peer().download_has_item(offer.root, *position))
+                {
+                    self.pause_stalled_mirror(open, offer.root);
+                }
                 self.request(open, checked.map(|_| Request::GetWith { offer, destination, options }), caller);
             }
             (_, answer) => caller.answer(answer.and_then(|it| self.reply(open, it))),

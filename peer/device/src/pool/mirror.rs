@@ -130,7 +130,11 @@ impl Mirror {
                 Some(_) => !peer.serves_download(root) && !is_own(root),
                 None => it.state == RecordState::Gone || self.on_disk.contains(&root),
             };
-            let is_users = record.is_some_and(|it| !(self.contains(it) || (manager.is_idle(root) && is_spent(it))));
+            // A paused download is not idle, and must not hold up a repair.
+            let is_at_rest = |it: &DownloadRecord| {
+                manager.is_idle(root) || (it.state == RecordState::Stopped && self.unfinished.contains(&root))
+            };
+            let is_users = record.is_some_and(|it| !(self.contains(it) || (is_at_rest(it) && is_spent(it))));
             let is_wanted = !is_own(root) && !view::is_blocked(peer, id) && !peer.log().is_late(id);
             let (bytes, is_public) =
                 (disk_bytes(offer.size_bytes, offer.file_count), peer.log().whisper_info(id).is_none());

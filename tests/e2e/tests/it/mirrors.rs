@@ -135,7 +135,10 @@ fn wait_for_one(device: &Device, count: &str) -> Result<()> {
 fn intact_file_is_picked_from_a_damaged_mirror_whose_repair_then_goes_on() -> Result<()> {
     with_damaged_mirror(|server, laptop, folder| {
         for to in ["one", "two"].map(|name| folder.join(name)) {
-            server.must(&["get", "docs/", "--only", "y", "--yes", "--to", &to.to_string_lossy()])?;
+            let get = |name| server.must(&["get", "docs/", "--only", name, "--yes", "--to", &to.to_string_lossy()]);
+            assert!(get("x").is_err_and(|why| why.to_string().contains("the mirror is still fetching")));
+            // The mirror may still be checking which files it has.
+            wait_until("the intact file", DEADLINE, || get("y").ok())?;
             assert_eq!(std::fs::read(to.join("docs/y"))?, b"y");
             wait_for_one(server, "fetching")?;
         }
@@ -157,6 +160,9 @@ fn lower_limit_warns_of_last_copies_before_and_after() -> Result<()> {
         wait_until("the warning", DEADLINE, || {
             shown += &printed(&["status"]).ok()?;
             shown.contains("the mirror is full").then_some(())
-        })
+        })?;
+        wait_until("the trash", DEADLINE, || printed(&["trash"]).ok().filter(|it| it.contains("docs")))?;
+        assert!(printed(&["mirror", "reef", "--off"])?.contains("the trash has 1"));
+        Ok(())
     })
 }

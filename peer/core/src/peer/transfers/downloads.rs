@@ -106,6 +106,10 @@ impl Downloads {
         self.of_root(root).any(|download| download.needs_seeders() && download.is_waiting())
     }
 
+    pub(crate) fn has_item(&self, root: Root, position: u32) -> bool {
+        self.of_root(root).any(|download| download.has_item(position))
+    }
+
     /// Returns the offers whose downloads have no seeder: for a while, unless no other device is present.
     pub(crate) fn stranded(&self, now: Time, is_alone: bool) -> impl Iterator<Item = EntryId> {
         let waiting =

@@ -253,6 +253,10 @@ impl Download {
         self.waiting && self.is_missing_data()
     }
 
+    pub(crate) fn has_item(&self, position: u32) -> bool {
+        self.items.get(position as usize).is_some_and(|item| item.finished)
+    }
+
     /// Returns whether the download needs seeders: it is neither paused nor ended.
     pub(crate) fn needs_seeders(&self) -> bool {
         !self.paused && !self.ended
