@@ -139,13 +139,15 @@ async fn confirm_last_copies(context: &Context, pool_id: &str, limit: Option<u64
             && let Reply::Mirror(mirror) = local.request_and_wait(Request::Mirror { disk_bytes: None }, drop).await?
             && mirror.used_bytes <= limit
         {
-            return Ok(());
+            last.clear();
         }
         let all = super::downloads::fetch_all_downloads(&mut local).await?;
         all.iter().filter(|it| it.seeders > 1).for_each(|it| _ = last.remove(&it.offer));
     }
-    let trashed = context.home.trash().items_from(&context.home.mirror_path(pool_id)).map_or(0, Iterator::count);
-    if last.is_empty() && trashed == 0 {
+    let (trash, folder) = (context.home.trash(), context.home.mirror_path(pool_id));
+    let sizes = Vec::from_iter(trash.items_from(&folder).into_iter().flatten().map(|item| item.bytes));
+    let trashed = sizes.len();
+    if last.is_empty() && limit.map_or(trashed == 0, |limit| sizes.iter().sum::<u64>() <= limit) {
         return Ok(());
     }
     if !last.is_empty() {

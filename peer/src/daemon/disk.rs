@@ -172,6 +172,9 @@ impl PoolDaemon {
                 }) {
                     self.doubt_mirrored_copy(root);
                 }
+                if states.contains(&FileState::Complete) {
+                    self.serve_mirrored_part(&files);
+                }
                 self.storage.downloads.insert(root, files);
                 Outcome::AuditedWithReuse(states, reused)
             }

@@ -5,15 +5,16 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use rockpool_device::pool::Caller;
 use rockpool_device::pool::transfers::parse_root;
 use rockpool_os::name::canonicalize;
 use rockpool_peer_core::downloads::DownloadRecord;
-use rockpool_peer_core::{Manifest, Root};
+use rockpool_peer_core::{Command, Manifest, Root, TransferCommand};
 
 use super::LoopEvent;
 use super::offers::all_files_match;
 use super::pool_daemon::PoolDaemon;
-use crate::files::Source;
+use crate::files::{Download, Source};
 
 /// The extension of the file that holds the manifest of the subfolder of the same name.
 const MANIFEST_EXTENSION: &str = "manifest";
@@ -106,6 +107,21 @@ impl PoolDaemon {
                 let _ = loop_events.blocking_send(LoopEvent::CopyChanged(root, source));
             }
         });
+    }
+
+    /// Serves the finished files of a mirrored download that resumes without a seeder, since they may be the last copies.
+    pub(super) fn serve_mirrored_part(&mut self, files: &Download) {
+        let root = files.manifest().root();
+        let is_mirrored =
+            self.downloads.manager().record(root).is_some_and(|it| self.open.is_mirrored(it) && !it.whispered);
+        if is_mirrored && !self.storage.sources.contains(root) && self.open.peer().seeders_in_reach(root) == 0 {
+            self.storage.sources.share(root, Arc::new(Source { files: files.sources_so_far() }));
+            for command in
+                [TransferCommand::ServeDownload(files.manifest().clone()), TransferCommand::MarkIncomplete(root)]
+            {
+                self.open.submit(Command::Transfer(command), Caller::nobody());
+            }
+        }
     }
 
     pub(super) fn on_copy_changed(&mut self, root: Root, source: &Arc<Source>) {

@@ -418,6 +418,18 @@ impl Download {
         Some(files)
     }
 
+    /// Like [`Download::sources`], for an unfinished download. A file that it lacks gets a path that does not exist.
+    pub(crate) fn sources_so_far(&self) -> Vec<Option<SourceFile>> {
+        let file = |(position, _)| {
+            let (size_bytes, root) = self.manifest.file(position)?;
+            let path = self.root_path.join(self.finished_path(position).unwrap_or_else(|| ".missing".into()));
+            let unknown = FileStamp { size_bytes, mtime_ns: 0, inode: 0, device: 0 };
+            let stamp = path.symlink_metadata().map_or(unknown, |it| FileStamp::of(&it));
+            Some(SourceFile::new(path, stamp, root))
+        };
+        (0..).zip(self.manifest.items()).map(file).collect()
+    }
+
     /// Returns the download's top-level paths on disk, up to `PATHS_SHOWN_MAX`.
     pub fn top_paths(&self) -> Vec<PathBuf> {
         if self.destination.folder.is_some() {

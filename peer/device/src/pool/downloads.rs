@@ -590,6 +590,7 @@ impl Downloads {
                 let checked = file_lists::picked_files(&manifest, &options.only);
                 if let Ok(files) = &checked
                     && files.iter().all(|(position, _)| open.peer().download_has_item(offer.root, *position))
+                    && open.peer().local_copies(offer.id, &manifest).iter().any(|it| it.holder == offer.root)
                 {
                     self.pause_stalled_mirror(open, offer.root);
                 }

@@ -114,7 +114,7 @@ fn with_damaged_mirror(check: impl FnOnce(&Device, &Device, &std::path::Path) ->
     server.must(&["pool", "create", "reef"])?;
     let (mirror, _at_laptop) = (server.must(&["mirror", "reef", "--disk", "1MB"])?, laptop.open("reef")?);
     std::fs::create_dir(&docs)?;
-    ["x", "y"].iter().try_for_each(|name| std::fs::write(docs.join(name), name))?;
+    ["x", "y"].iter().try_for_each(|name| std::fs::write(docs.join(name), name.repeat(6_000)))?;
     let sent = laptop.must(&["send", docs.to_str().context("UTF-8")?])?;
     wait_for_one(server, "offers")?;
     laptop.must(&["close", "--yes"])?;
@@ -122,9 +122,13 @@ fn with_damaged_mirror(check: impl FnOnce(&Device, &Device, &std::path::Path) ->
     let (folders, id) = mirror["folder"].as_str().zip(sent["id"].as_str()).context("a folder and an id")?;
     std::fs::remove_file(format!("{folders}/{id}/docs/x"))?;
     server.must(&["mirror", "reef", "--disk", "1MB"])?;
-    let is_waiting = || server.must(&["downloads"]).ok()?.to_string().contains("waiting").then_some(());
-    wait_until("the repair", DEADLINE, is_waiting)?;
+    wait_for_repair_to_stall(server)?;
     check(server, &laptop, folder.path())
+}
+
+fn wait_for_repair_to_stall(server: &Device) -> Result<()> {
+    let is_waiting = || server.must(&["downloads"]).ok()?.to_string().contains("waiting").then_some(());
+    wait_until("the repair", DEADLINE, is_waiting)
 }
 
 fn wait_for_one(device: &Device, count: &str) -> Result<()> {
@@ -139,8 +143,11 @@ fn intact_file_is_picked_from_a_damaged_mirror_whose_repair_then_goes_on() -> Re
             assert!(get("x").is_err_and(|why| why.to_string().contains("the mirror is still fetching")));
             // The mirror may still be checking which files it has.
             wait_until("the intact file", DEADLINE, || get("y").ok())?;
-            assert_eq!(std::fs::read(to.join("docs/y"))?, b"y");
+            assert_eq!(std::fs::read(to.join("docs/y"))?, [b'y'; 6_000]);
             wait_for_one(server, "fetching")?;
+            server.must(&["close", "--yes"])?;
+            server.must(&["mirror", "reef", "--disk", "1MB"])?;
+            wait_for_repair_to_stall(server)?;
         }
         let _open = laptop.open("reef")?;
         wait_for_one(server, "offers")
@@ -155,13 +162,14 @@ fn lower_limit_warns_of_last_copies_before_and_after() -> Result<()> {
             Ok(String::from_utf8([output.stdout, output.stderr].concat())?)
         };
         assert!(!printed(&["mirror", "reef", "--disk", "500kB"])?.contains("Warning"));
-        let mut shown = printed(&["mirror", "reef", "--disk", "5kB"])?;
+        let mut shown = printed(&["mirror", "reef", "--disk", "15kB"])?;
         assert!(shown.contains("no other reachable device has 1"), "{shown}");
         wait_until("the warning", DEADLINE, || {
             shown += &printed(&["status"]).ok()?;
             shown.contains("the mirror is full").then_some(())
         })?;
         wait_until("the trash", DEADLINE, || printed(&["trash"]).ok().filter(|it| it.contains("docs")))?;
+        assert!(printed(&["mirror", "reef", "--disk", "5kB"])?.contains("the trash has 1"));
         assert!(printed(&["mirror", "reef", "--off"])?.contains("the trash has 1"));
         Ok(())
     })
