@@ -329,7 +329,7 @@ impl MessageLog {
         // only they are not sent the format-1 entries before it.
         let is_checkpoint = entry.format != Format::FirstOfTwo || self.reads_from_ms > 0;
         // Skipping past a fork would hide it, and its author would never merge our branch.
-        let may_skip = (is_next && chain.fork.is_none()) || entry.format == Format::FirstOfTwo || id.device == self.me;
+        let may_skip = (is_next && chain.fork.is_none()) || entry.format == Format::FirstOfTwo;
         if is_checkpoint && may_skip && entry.header.first_kept > chain.last_counter() + 1 {
             // The author's checkpoint says that the missing earlier entries are deleted.
             let first_kept = entry.header.first_kept;

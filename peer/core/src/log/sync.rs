@@ -59,6 +59,8 @@ struct NeighbourState {
     asked_recent: BTreeMap<DeviceId, u64>,
     /// Per author, the length of our copy that this neighbour has failed to continue, and how often.
     failures: BTreeMap<DeviceId, (u64, u32)>,
+    /// The length of our own chain when the neighbour last sent only entries beyond a gap in it.
+    own_gap_at: Option<u64>,
     send_heads_at: Time,
     /// Whether the neighbour has sent its chain heads.
     compared: bool,
@@ -170,6 +172,25 @@ impl LogSync {
             })
     }
 
+    /// Returns whether `from`, and every credible neighbour with more of our chain, has sent only entries beyond a gap.
+    /// This does not wait as [`LogSync::is_last_resort`] does, since we cannot write meanwhile.
+    pub(crate) fn is_own_gap_confirmed(&self, from: DeviceId, log: &MessageLog) -> bool {
+        let (me, length) = (log.local_device_id(), log.chain_length(log.local_device_id()));
+        self.neighbours.iter().all(|(device, it)| {
+            let has_more = it.has.get(&me).is_some_and(|has| *has > length) && !self.distrusted.contains(device);
+            it.own_gap_at == Some(length) || !(has_more || *device == from)
+        })
+    }
+
+    /// Has our chain requested again, without blame. The frame may have answered a request from before a rewind.
+    pub(crate) fn handle_own_gap(&mut self, from: DeviceId, log: &MessageLog) {
+        let me = log.local_device_id();
+        if let Some(neighbour) = self.neighbours.get_mut(&from) {
+            neighbour.own_gap_at = Some(log.chain_length(me));
+        }
+        self.asked.retain(|author, asked| *author != me || asked.from != from);
+    }
+
     pub(crate) fn is_fetching(&self) -> bool {
         !self.asked.is_empty()
     }
@@ -234,6 +255,7 @@ impl LogSync {
             asked_late: BTreeMap::new(),
             asked_recent: BTreeMap::new(),
             failures: BTreeMap::new(),
+            own_gap_at: None,
             send_heads_at: now.after(SEND_HEADS_EVERY),
             compared: false,
             own_chain: OwnChainCheck::new(now),

@@ -67,11 +67,13 @@ pub(super) struct AcceptedEntries {
     /// The author whose chain we had requested; `None` for pushed entries.
     answers: Option<DeviceId>,
     highest_counter: u64,
+    /// Whether an entry of ours was left out because it lies beyond a gap.
+    has_own_gap: bool,
 }
 
 impl AcceptedEntries {
     fn new(from: DeviceId, answers: Option<DeviceId>) -> AcceptedEntries {
-        AcceptedEntries { entries: Vec::new(), from, answers, highest_counter: 0 }
+        AcceptedEntries { entries: Vec::new(), from, answers, highest_counter: 0, has_own_gap: false }
     }
 }
 
@@ -307,6 +309,9 @@ impl Replication {
         }
         let mut accepted = AcceptedEntries::new(from, answers);
         let _ = received.into_iter().try_for_each(|entry| self.accept_entry(ctx, &mut accepted, entry));
+        if accepted.has_own_gap && accepted.entries.is_empty() {
+            self.sync.handle_own_gap(from, ctx.log);
+        }
         self.forks_since.retain(|device, _| ctx.log.fork(*device).is_some());
         for entry in &accepted.entries {
             if let Some(author) = ctx.directory.member_of(entry.id.device) {
@@ -324,7 +329,7 @@ impl Replication {
 
     /// Requests the next entries, and forwards pushed ones along a tree and around missing links.
     pub(super) fn finish_entries(&mut self, ctx: &mut ReplicationContext<'_>, accepted: &AcceptedEntries) {
-        let AcceptedEntries { entries, from, answers, highest_counter } = accepted;
+        let AcceptedEntries { entries, from, answers, highest_counter, .. } = accepted;
         self.sync.handle_entries(ctx.now, *from, *answers, *highest_counter, entries, ctx.log);
         let Some(author) = entries.first().map(|first| first.id.device) else { return };
         let others = || ctx.sender.links.linked().filter(|device| ![*from, author].contains(device));
@@ -385,9 +390,15 @@ impl Replication {
         }
         let own = (id.device == ctx.log.local_device_id()).then(|| entry.clone());
         let (is_replacement, pin) = (entry.is_replacement(), entry.pin());
-        let is_next = accepted.answers == Some(id.device)
-            && entry.header.first_kept > 1
-            && self.sync.is_last_resort(ctx.now, from, id.device, ctx.log.chain_length(id.device));
+        let length = ctx.log.chain_length(id.device);
+        let is_beyond_gap = entry.header.first_kept > length + 1;
+        let is_next = is_beyond_gap
+            && match own {
+                Some(_) => self.sync.is_own_gap_confirmed(from, ctx.log),
+                None => {
+                    accepted.answers == Some(id.device) && self.sync.is_last_resort(ctx.now, from, id.device, length)
+                }
+            };
         let outcome = ctx.log.insert_or_skip(ctx.directory, entry, ctx.sender.now.wall_ms, is_next);
         ctx.log.record_answer(from, id);
         if ctx.log.find_pinned(pin) == Some(id) {
@@ -398,7 +409,10 @@ impl Replication {
                 ctx.sender.reports.reset_violations(from, Misbehaviour::BadSignature);
                 accepted.entries.extend(entries);
             }
-            InsertOutcome::Early => self.sync.handle_out_of_order_entry(from, id),
+            InsertOutcome::Early => {
+                accepted.has_own_gap |= own.is_some() && is_beyond_gap && !is_next;
+                self.sync.handle_out_of_order_entry(from, id);
+            }
             InsertOutcome::UnknownAuthor => {
                 self.unknown_authors.record(ctx.directory, ctx.sender.links, from, &[(id.device, id.counter)]);
             }
