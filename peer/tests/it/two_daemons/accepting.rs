@@ -247,6 +247,12 @@ async fn mirror_serves_its_intact_files_and_replaces_a_damaged_one() {
     let _lines = cleo.start_download(&id, &cleo.folder().join("in"), 0).await;
     wait_for_file(&cleo, "in/d/b", "2").await;
     wait_for_mirrored(&bob, 0).await;
+    let dan = TestDevice::open(&hub, "dan").await;
+    dan.wait_for_links(2).await;
+    dan.wait_for_offer(&id).await;
+    cleo.expect(&["cancel", &id], 0, &[]).await;
+    dan.expect(&["get", &id, "--only", "b", "--to", "in", "--yes"], 0, &[]).await;
+    wait_until(async || bob.run(&["uploads", "--json"]).await.1.contains(r#""done""#)).await;
     ann.reopen(&hub).await;
     wait_for_mirrored(&bob, 1).await;
     assert_eq!(list_files(&mirror.folder.join(&id)), ["d/a=1", "d/b=2"]);
@@ -275,6 +281,18 @@ async fn mirror_stores_and_counts_a_file_once_and_a_restored_copy_is_the_users_o
     wait_until(async || bob.run(&["trash", "restore", "1", "--to", "back"]).await.0 == 0).await;
     fs::write(bob.folder().join("back/one/video"), "cut").unwrap();
     assert!(fs::read_to_string(last).unwrap() == video);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mirror_fetches_an_offer_from_which_the_user_has_picked_before() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    write_files(ann.folder(), &[("d/a", "1"), ("d/b", "2")]);
+    let id = ann.send_to(&bob, &["d"]).await;
+    bob.expect(&["get", &id, "--only", "a", "--to", "in", "--yes"], 0, &[]).await;
+    bob.send_request(Request::Mirror { disk_bytes: Some(1 << 20) }).await.unwrap();
+    wait_for_mirrored(&bob, 1).await;
+    assert_eq!(list_files(&bob.folder().join("in")), ["d/a=1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

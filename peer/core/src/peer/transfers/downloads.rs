@@ -499,10 +499,10 @@ impl Downloads {
                     completed.extend(is_whole.then_some((offer, manifest)));
                     if !is_public || !is_whole {
                         let holders = self.whisper_holders.iter().filter(|it| it.0 == offer).map(|it| it.1);
+                        let incomplete = self.disclaimed.keys().copied().filter(|it| self.has_disclaimed(*it, root));
+                        let public = self.announcers(root).chain(incomplete).filter(|_| is_public);
                         // No announcement follows from which the seeders could learn it.
-                        for seeder in BTreeSet::from_iter(
-                            self.announcers(root).filter(|_| is_public).chain(holders).chain([offer.device]),
-                        ) {
+                        for seeder in BTreeSet::from_iter(public.chain(holders).chain([offer.device])) {
                             ctx.send_detail(seeder, Frame::DownloadDone(root));
                         }
                     }
