@@ -64,7 +64,7 @@ export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview
 
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
-export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView, mailbox_files?: MailboxFiles, asks_mailbox?: boolean };
+export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView, mailbox_files?: MailboxFiles, asks_mailbox?: boolean, also_public?: boolean };
 
 export type ControlLine = { "kind": "abort", id: number };
 
@@ -240,7 +240,7 @@ export type Obstacle =
   | "relay_refused"
   | "no_path";
 
-export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView, mailbox_files?: MailboxFiles, asks_mailbox?: boolean };
+export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean, mentions: Array<string>, mentions_me: boolean, edited: boolean, delivery?: DeliveryView, mailbox_files?: MailboxFiles, asks_mailbox?: boolean, also_public?: boolean };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 

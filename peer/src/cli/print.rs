@@ -225,13 +225,18 @@ pub(super) fn format_offer(offer: &OfferView) -> String {
 pub(super) fn format_offer_with(offer: &OfferView, suffix: &str) -> String {
     let is_unannounced = offer.marks.mailbox_files == Some(crate::api::queries::MailboxFiles::Held)
         && offer.marks.delivery.as_ref().is_some_and(|it| it.state == crate::api::DeliveryState::Local);
+    let also = if offer.marks.also_public == Some(true) { ", and offered to the pool" } else { "" };
     wrap_to_terminal(format!(
         "{}  {}  {}  from {}{}{}{suffix}{}",
         &offer.id[..offer.id.len().min(12)],
         sanitize_line(&offer.name),
         format_size(offer.bytes, offer.files),
         format_device(&offer.from),
-        offer.whispered_to.as_ref().map(|to| format!("  (whispered to {})", sanitize_line(to))).unwrap_or_default(),
+        offer
+            .whispered_to
+            .as_ref()
+            .map(|to| format!("  (whispered to {}{also})", sanitize_line(to)))
+            .unwrap_or_default(),
         match offer.seeders {
             _ if is_unannounced => "  (the mailbox has its files, but the offer is only on this device)".to_string(),
             _ if let Some(state) = offer.marks.mailbox_files => format!("  ({state})"),

@@ -403,6 +403,14 @@ impl Peer {
         )
     }
 
+    /// Counts the reachable seeders as if this were the only offer of its content.
+    #[doc(hidden)]
+    pub fn seeders_of_offer(&self, id: EntryId) -> usize {
+        let root =
+            self.log.offer(id).filter(|_| !self.log.is_withdrawn(self.directory(), id)).map(|it| it.manifest_root);
+        root.map_or(0, |root| self.transfers.reachable_seeders(&self.links, &self.log, self.directory(), &[id], root))
+    }
+
     /// Returns the bytes of file data that this device holds, or has requested, as a relay for others.
     pub fn relay_cache_bytes(&self) -> u64 {
         self.transfers.relay_cache_bytes()

@@ -107,4 +107,9 @@ pub struct OfferMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional))]
     pub asks_mailbox: Option<bool>,
+    /// Set for a whisper whose files are also offered to the whole pool.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub also_public: Option<bool>,
 }

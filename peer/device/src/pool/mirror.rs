@@ -128,9 +128,7 @@ impl Mirror {
             // The user's own download stands in for a copy while it is served. A partial or failed one hands the record back.
             let is_spent = |it: &DownloadRecord| match it.seedable() {
                 Some(_) => !peer.serves_download(root) && !is_own(root),
-                None if it.state == RecordState::Finished && !it.whispered => {
-                    !is_own(root) || self.on_disk.contains(&root)
-                }
+                None if it.state == RecordState::Finished => !is_own(root) || self.on_disk.contains(&root),
                 None => it.state == RecordState::Gone || self.on_disk.contains(&root),
             };
             // A paused download is not idle, and must not hold up a repair.

@@ -152,6 +152,7 @@ fn offer_metadata(peer: &Peer, id: EntryId) -> OfferMetadata {
         edited,
         delivery,
         mailbox_files,
+        also_public: None,
         asks_mailbox: peer.may_request_by_mailbox(id).then_some(true),
     }
 }
@@ -217,6 +218,9 @@ fn format_recipient(peer: &Peer, to: Recipient) -> String {
 }
 
 pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u64) -> OfferView {
+    let is_public = |id| peer.log().whisper_info(id).is_none();
+    let also_public = !is_public(id) && peer.open_offers_of(offer.manifest_root).any(is_public);
+    let readers_copies = if also_public { peer.seeders_of_offer(id) } else { 0 };
     OfferView {
         id: offer.manifest_root.to_string(),
         name: sanitize_file_name(offer.name.as_bytes()),
@@ -224,9 +228,9 @@ pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u6
         bytes: offer.size_bytes,
         from: author_view(peer, id),
         whispered_to: peer.log().whisper_info(id).map(|heard| format_recipient(peer, heard.to)),
-        seeders: peer.seeders_in_reach(offer.manifest_root),
+        seeders: peer.seeders_in_reach(offer.manifest_root).max(readers_copies),
         at_ms: peer.log().entry(id).map_or(0, |entry| entry.shown_ms(now_ms)),
-        marks: Box::new(offer_metadata(peer, id)),
+        marks: Box::new(OfferMetadata { also_public: also_public.then_some(true), ..offer_metadata(peer, id) }),
     }
 }
 

@@ -347,6 +347,24 @@ fn settings_from_another_device_hold_while_they_cannot_be_stored() -> Result<()>
 }
 
 #[test]
+fn files_that_were_whispered_first_are_shown_as_public_and_mirrored() -> Result<()> {
+    let fixture = Fixture::new("off", &[])?;
+    let [notes, inbox] = ["notes", "in"].map(|name| fixture.folder.path().join(name).display().to_string());
+    std::fs::write(&notes, "text")?;
+    let [ann, bob, _] = &fixture.people;
+    let _open = (bob.open(POOL)?, ann.open(POOL)?);
+    wait_until("the members", DEADLINE, || ann.must(&["whisper", "bob", "--file", &notes]).ok())?;
+    wait_until("the whisper", DEADLINE, || bob.must(&["get", "notes", "--to", &inbox, "--yes"]).ok())?;
+    ann.must(&["send", &notes])?;
+    assert_eq!(ann.must(&["offers"])?[0]["also_public"], true);
+    wait_until("Bob's copy", DEADLINE, || ann.must(&["offers"]).ok().filter(|it| it[0]["seeders"] == 2))?;
+    bob.must(&["mirror", POOL, "--disk", "1MB"])?;
+    wait_until("the mirror", DEADLINE, || bob.must(&["mirror", POOL]).ok().filter(|it| it["offers"] == 1))?;
+    assert_eq!(std::fs::read_to_string(format!("{inbox}/notes"))?, "text");
+    Ok(())
+}
+
+#[test]
 fn mirror_counts_a_damaged_copy_as_lacking_until_its_author_is_unblocked() -> Result<()> {
     let fixture = Fixture::new("off", &[])?;
     let ([ann, bob, _], docs) = (&fixture.people, fixture.folder.path().join("docs"));
