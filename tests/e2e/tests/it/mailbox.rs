@@ -355,11 +355,22 @@ fn files_that_were_whispered_first_are_shown_as_public_and_mirrored() -> Result<
     let _open = (bob.open(POOL)?, ann.open(POOL)?);
     wait_until("the members", DEADLINE, || ann.must(&["whisper", "bob", "--file", &notes]).ok())?;
     wait_until("the whisper", DEADLINE, || bob.must(&["get", "notes", "--to", &inbox, "--yes"]).ok())?;
-    ann.must(&["send", &notes])?;
+    let sent = ann.must(&["send", &notes])?;
     assert_eq!(ann.must(&["offers"])?[0]["also_public"], true);
     wait_until("Bob's copy", DEADLINE, || ann.must(&["offers"]).ok().filter(|it| it[0]["seeders"] == 2))?;
+    wait_until("the offer", DEADLINE, || bob.must(&["offers"]).ok().filter(|it| it[0]["also_public"] == true))?;
+    ann.must(&["close", "--yes"])?;
+    // The whisper's copy is no source for the offer to the pool.
+    wait_until("no seeder", DEADLINE, || bob.must(&["downloads"]).ok().filter(|it| it[0]["seeders"] == 0))?;
     bob.must(&["mirror", POOL, "--disk", "1MB"])?;
-    wait_until("the mirror", DEADLINE, || bob.must(&["mirror", POOL]).ok().filter(|it| it["offers"] == 1))?;
+    let _reopened = ann.open(POOL)?;
+    let mirror =
+        wait_until("the mirror", DEADLINE, || bob.must(&["mirror", POOL]).ok().filter(|it| it["offers"] == 1))?;
+    bob.must(&["get", "notes", "--to", &inbox, "--yes"])?;
+    let copy = std::path::Path::new(&text(&mirror["folder"])?).join(text(&sent["id"])?);
+    assert!(copy.exists());
+    ann.must(&["retract", &text(&sent["message"])?])?;
+    wait_until("the copy's end", DEADLINE, || (!copy.exists()).then_some(()))?;
     assert_eq!(std::fs::read_to_string(format!("{inbox}/notes"))?, "text");
     Ok(())
 }

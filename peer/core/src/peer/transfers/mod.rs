@@ -409,7 +409,9 @@ impl Transfers {
         };
         let offers_it = |device| offers.iter().any(|id| id.device == device && !is_disclaimed(*id));
         // A whisper's copy is not served for an offer to the pool.
-        let whispers = if offers.iter().any(|id| log.kind(*id) == Some(Kind::FileOffer)) { &[] } else { offers };
+        let is_public = offers.iter().any(|id| log.kind(*id) == Some(Kind::FileOffer));
+        let whispers = if is_public { &[] } else { offers };
+        let is_here = self.seeding.serves_whole(root) && (!is_public || self.seeding.seeds_publicly(root));
         let has_copy = |device| {
             whispers.iter().any(|id| {
                 log.is_whispered_to(directory, *id, device)
@@ -420,7 +422,7 @@ impl Transfers {
             links.linked().filter(|it| self.downloads.has_announced(*it, root) || offers_it(*it) || has_copy(*it));
         // The mailbox is no second copy, since it lets go of what this device has.
         let is_mailed = offers.iter().any(|id| self.downloads.mailed.offers.contains(id));
-        usize::from(self.seeding.serves_whole(root) || is_mailed) + others.count()
+        usize::from(is_here || is_mailed) + others.count()
     }
 
     /// Turns the pending work of the seeder and the downloads into outputs, and starts to seed completed downloads.

@@ -97,7 +97,8 @@ impl Downloads {
         let is_needed = |mirror: &Mirror| {
             mirror.limit.is_some()
                 && !mirror.evicted.contains(&root)
-                && (open.peer().open_offers_of(root).next().is_some() || is_superseded_too_soon())
+                && (open.peer().open_offers_of(root).any(|id| open.peer().log().whisper_info(id).is_none())
+                    || is_superseded_too_soon())
         };
         let is_mirrored = |mirror: &Mirror| record.is_some_and(|it| mirror.contains(it)) || is_needed(mirror);
         open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
