@@ -192,7 +192,7 @@ fn insufficient_space_is_reported_before_writing() {
     let error = download.prepare().unwrap_err();
     assert!(matches!(error, DiskError::Full { .. }), "{error}");
     assert!(error.to_string().contains("the disk is full"), "{error}");
-    assert!(error.to_string().contains("16777216 stay free"), "the reserve is named: {error}");
+    assert!(error.to_string().contains("16777216 must stay free"), "the reserve is named: {error}");
     assert!(names(to.path()).is_empty());
 }
 
